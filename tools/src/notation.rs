@@ -39,6 +39,22 @@ impl<'a> Data<'a> {
     }
 }
 
+/// A number of nodes, and the first of them.
+#[derive(Debug, Default)]
+pub struct Tally {
+    pub count: usize,
+    pub example: String,
+}
+
+impl Tally {
+    pub fn add(&mut self, path: &str) {
+        if self.count == 0 {
+            path.clone_into(&mut self.example);
+        }
+        self.count += 1;
+    }
+}
+
 pub fn acls(list: AclList<'_>) -> Vec<Acl<'_>> {
     list.iter().map(|acl| Acl { perms: acl.perms, scheme: acl.scheme, id: acl.id }).collect()
 }

@@ -2,8 +2,7 @@
 //! and multiRead requests that may contain them.
 //!
 //! These types wrap those of ZooKeeper's protocol instead of extending them, so a program that speaks only that
-//! protocol never meets an extension. Like a [`MultiRequest`](crate::MultiRequest), a [`Batch`] is validated once and
-//! stays encoded.
+//! protocol never meets an extension.
 //!
 //! **Not here**: the meaning of the operations, and which of them a server offers (`corral-server`).
 
@@ -15,7 +14,8 @@ use crate::opcode::OpCode;
 use crate::response::Response;
 use crate::stat::Stat;
 use bytes::BufMut;
-use std::marker::PhantomData;
+
+pub use crate::multi::{Batch, Operation};
 
 /// The node from which a client reads the [`Features`] after it has connected.
 pub const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
@@ -66,14 +66,6 @@ impl Features {
     pub const fn contains(self, other: Features) -> bool {
         self.0 & other.0 == other.0
     }
-}
-
-/// An operation that can be a request of its own, or a part of a [`Batch`].
-pub trait Operation<'a>: Sized {
-    /// Decodes the body of the operation with the number `op`.
-    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Self, JuteError>;
-    fn op(&self) -> i32;
-    fn encode_body(&self, out: &mut Vec<u8>);
 }
 
 /// Which children a filtered list returns.
@@ -160,7 +152,7 @@ impl<'a> Operation<'a> for Read<'a> {
         Ok(Read { kind, path, watch })
     }
 
-    fn op(&self) -> i32 {
+    fn number(&self) -> i32 {
         match self.kind {
             ReadKind::FilteredList(_) => FILTERED_LIST,
             kind => kind.result_code(),
@@ -230,9 +222,9 @@ impl<'a> Operation<'a> for Write<'a> {
         })
     }
 
-    fn op(&self) -> i32 {
+    fn number(&self) -> i32 {
         match self {
-            Write::Standard(op) => op.op().code(),
+            Write::Standard(op) => op.number(),
             Write::CheckNotExists(_) => CHECK_NOT_EXISTS,
             Write::CreateIfNotExists(_) => CREATE_IF_NOT_EXISTS,
             Write::RemoveRecursive { .. } => REMOVE_RECURSIVE,
@@ -255,54 +247,6 @@ impl<'a> Operation<'a> for Write<'a> {
                 out.put_u32(*limit);
             }
         }
-    }
-}
-
-/// The body of a multi, if `T` is [`Write`], or of a multiRead, if it is [`Read`].
-#[derive(Clone, Copy, Debug)]
-pub struct Batch<'a, T> {
-    count: usize,
-    raw: &'a [u8],
-    operations: PhantomData<T>,
-}
-
-impl<'a, T: Operation<'a>> Batch<'a, T> {
-    /// Validates a body.
-    pub fn decode(body: &'a [u8]) -> Result<Batch<'a, T>, JuteError> {
-        Batch::decode_with(body, |_| ())
-    }
-
-    /// Validates a body, and passes each operation to `each`, so that it need not be decoded again. The operations
-    /// before an error have been passed on.
-    pub fn decode_with(body: &'a [u8], mut each: impl FnMut(T)) -> Result<Batch<'a, T>, JuteError> {
-        let mut d = Decoder::new(body);
-        let mut count = 0;
-        loop {
-            let header = MultiHeader::decode(&mut d)?;
-            if header.done {
-                return Ok(Batch { count, raw: body, operations: PhantomData });
-            }
-            each(T::decode(header.op, &mut d)?);
-            count += 1;
-        }
-    }
-
-    pub fn encode(operations: &[T]) -> Vec<u8> {
-        let mut body = Vec::new();
-        for operation in operations {
-            MultiHeader { op: operation.op(), done: false, error: -1 }.encode(&mut body);
-            operation.encode_body(&mut body);
-        }
-        MultiHeader::DONE.encode(&mut body);
-        body
-    }
-
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = T> + use<'a, T> {
-        let mut d = Decoder::new(self.raw);
-        (0..self.count).map(move |_| {
-            let header = MultiHeader::decode(&mut d).expect("the operations were checked when they were decoded");
-            T::decode(header.op, &mut d).expect("the operations were checked when they were decoded")
-        })
     }
 }
 

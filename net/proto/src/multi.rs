@@ -1,7 +1,7 @@
 //! Multi, which runs several operations as one txn, and multiRead. Both are a sequence of (header, record)
 //! that ends with a header marked as done.
 //!
-//! Requests and results have the same framing (`MultiHeader`). A [`MultiRequest`] is checked once and stays
+//! Requests and results have the same framing (`MultiHeader`). A [`Batch`] is checked once and stays
 //! encoded. Its operations are decoded at each iteration.
 
 use crate::acl::AclList;
@@ -11,6 +11,7 @@ use crate::jute::{Decoder, Jute, JuteError, StrList, buffer_len, put_buffer, put
 use crate::opcode::OpCode;
 use crate::stat::Stat;
 use bytes::BufMut;
+use std::marker::PhantomData;
 
 pub(crate) struct MultiHeader {
     pub(crate) op: i32,
@@ -33,6 +34,86 @@ impl MultiHeader {
     }
 }
 
+/// An operation that can be a request of its own, or a part of a [`Batch`].
+pub trait Operation<'a>: Sized {
+    /// Decodes the body of the operation with the number `op`.
+    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Self, JuteError>;
+    fn number(&self) -> i32;
+    fn encode_body(&self, out: &mut Vec<u8>);
+}
+
+/// The operations of a multi or a multiRead: checked, still encoded, without the header that marks the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Batch<'a, T> {
+    count: usize,
+    raw: &'a [u8],
+    operations: PhantomData<T>,
+}
+
+impl<'a, T: Operation<'a>> Batch<'a, T> {
+    /// Validates a body.
+    pub fn decode(body: &'a [u8]) -> Result<Batch<'a, T>, JuteError> {
+        Batch::decode_with(body, |_| ())
+    }
+
+    /// Validates a body, and passes each operation to `each`, so that it need not be decoded again. The operations
+    /// before an error have been passed on.
+    pub fn decode_with(body: &'a [u8], mut each: impl FnMut(T)) -> Result<Batch<'a, T>, JuteError> {
+        let mut d = Decoder::new(body);
+        let mut count = 0;
+        loop {
+            let raw = &body[..body.len() - d.rest().len()];
+            let header = MultiHeader::decode(&mut d)?;
+            if header.done {
+                return Ok(Batch::from_encoded(count, raw));
+            }
+            each(T::decode(header.op, &mut d)?);
+            count += 1;
+        }
+    }
+
+    /// Wraps `count` operations that [`MultiOp::encode_into`] or [`ReadOp::encode_into`] has encoded.
+    pub fn from_encoded(count: usize, raw: &'a [u8]) -> Batch<'a, T> {
+        Batch { count, raw, operations: PhantomData }
+    }
+
+    pub fn encode(operations: &[T]) -> Vec<u8> {
+        let mut body = Vec::new();
+        for operation in operations {
+            append(operation, &mut body);
+        }
+        MultiHeader::DONE.encode(&mut body);
+        body
+    }
+
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = T> + use<'a, T> {
+        let mut d = Decoder::new(self.raw);
+        (0..self.count).map(move |_| {
+            let header = MultiHeader::decode(&mut d).expect("the operations were checked when they were decoded");
+            T::decode(header.op, &mut d).expect("the operations were checked when they were decoded")
+        })
+    }
+}
+
+impl<T> Jute for Batch<'_, T> {
+    fn encoded_len(&self) -> usize {
+        self.raw.len() + MultiHeader::LEN
+    }
+
+    fn encode<B: BufMut>(&self, out: &mut B) {
+        out.put_slice(self.raw);
+        MultiHeader::DONE.encode(out);
+    }
+}
+
+fn append<'a>(operation: &impl Operation<'a>, out: &mut Vec<u8>) {
+    MultiHeader { op: operation.number(), done: false, error: -1 }.encode(out);
+    operation.encode_body(out);
+}
+
+pub type MultiRequest<'a> = Batch<'a, MultiOp<'a>>;
+pub type MultiReadRequest<'a> = Batch<'a, ReadOp<'a>>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MultiOp<'a> {
     Create(CreateRequest<'a>),
@@ -44,8 +125,8 @@ pub enum MultiOp<'a> {
     Check(PathVersion<'a>),
 }
 
-impl<'a> MultiOp<'a> {
-    pub(crate) fn decode(op: i32, d: &mut Decoder<'a>) -> Result<MultiOp<'a>, JuteError> {
+impl<'a> Operation<'a> for MultiOp<'a> {
+    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<MultiOp<'a>, JuteError> {
         let create = |d: &mut Decoder<'a>| {
             let request = CreateRequest::decode(d)?;
             match CreateMode::from_flags(request.flags) {
@@ -81,6 +162,24 @@ impl<'a> MultiOp<'a> {
         })
     }
 
+    fn number(&self) -> i32 {
+        self.op().code()
+    }
+
+    fn encode_body(&self, out: &mut Vec<u8>) {
+        match self {
+            MultiOp::Create(r) | MultiOp::Create2(r) | MultiOp::CreateContainer(r) => r.encode(out),
+            MultiOp::CreateTtl(r, ttl_ms) => {
+                r.encode(out);
+                out.put_i64(*ttl_ms);
+            }
+            MultiOp::Delete(r) | MultiOp::Check(r) => r.encode(out),
+            MultiOp::SetData(r) => r.encode(out),
+        }
+    }
+}
+
+impl MultiOp<'_> {
     pub const fn op(&self) -> OpCode {
         match self {
             MultiOp::Create(_) => OpCode::Create,
@@ -95,84 +194,8 @@ impl<'a> MultiOp<'a> {
 
     /// Appends the operation, with its header, to the encoded operations of a multi.
     pub fn encode_into(&self, out: &mut Vec<u8>) {
-        MultiHeader { op: self.op().code(), done: false, error: -1 }.encode(out);
-        self.encode_body(out);
+        append(self, out);
     }
-
-    pub(crate) fn encode_body(&self, out: &mut Vec<u8>) {
-        match self {
-            MultiOp::Create(r) | MultiOp::Create2(r) | MultiOp::CreateContainer(r) => r.encode(out),
-            MultiOp::CreateTtl(r, ttl_ms) => {
-                r.encode(out);
-                out.put_i64(*ttl_ms);
-            }
-            MultiOp::Delete(r) | MultiOp::Check(r) => r.encode(out),
-            MultiOp::SetData(r) => r.encode(out),
-        }
-    }
-}
-
-/// The operations of one multi: checked, still encoded, without the header that marks the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MultiRequest<'a> {
-    count: usize,
-    raw: &'a [u8],
-}
-
-impl<'a> MultiRequest<'a> {
-    pub(crate) fn decode(body: &'a [u8]) -> Result<MultiRequest<'a>, JuteError> {
-        let mut d = Decoder::new(body);
-        let mut count = 0;
-        loop {
-            let raw = &body[..body.len() - d.rest().len()];
-            let header = MultiHeader::decode(&mut d)?;
-            if header.done {
-                return Ok(MultiRequest { count, raw });
-            }
-            MultiOp::decode(header.op, &mut d)?;
-            count += 1;
-        }
-    }
-
-    /// Wraps `count` operations that [`MultiOp::encode_into`] has encoded.
-    pub fn from_encoded(count: usize, raw: &'a [u8]) -> MultiRequest<'a> {
-        MultiRequest { count, raw }
-    }
-
-    /// The number of operations. A multi may be empty.
-    pub const fn len(&self) -> usize {
-        self.count
-    }
-
-    pub const fn is_empty(&self) -> bool {
-        self.count == 0
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = MultiOp<'a>> + use<'a> {
-        let mut d = Decoder::new(self.raw);
-        (0..self.count).map(move |_| {
-            let header = MultiHeader::decode(&mut d).expect("the operations were checked when they were decoded");
-            MultiOp::decode(header.op, &mut d).expect("the operations were checked when they were decoded")
-        })
-    }
-}
-
-impl Jute for MultiRequest<'_> {
-    fn encoded_len(&self) -> usize {
-        self.raw.len() + MultiHeader::LEN
-    }
-
-    fn encode<B: BufMut>(&self, out: &mut B) {
-        out.put_slice(self.raw);
-        MultiHeader::DONE.encode(out);
-    }
-}
-
-/// The reads of one multiRead: checked, still encoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MultiReadRequest<'a> {
-    count: usize,
-    raw: &'a [u8],
 }
 
 /// One read of a multiRead. Its watch flag is ignored, as in Apache.
@@ -182,7 +205,7 @@ pub enum ReadOp<'a> {
     GetChildren(&'a str),
 }
 
-impl<'a> ReadOp<'a> {
+impl<'a> Operation<'a> for ReadOp<'a> {
     fn decode(op: i32, d: &mut Decoder<'a>) -> Result<ReadOp<'a>, JuteError> {
         let path = d.string("the path")?;
         let _watch = d.bool()?;
@@ -193,55 +216,21 @@ impl<'a> ReadOp<'a> {
         }
     }
 
-    /// Appends the read, with its header, to the encoded reads of a multiRead.
-    pub fn encode_into(&self, out: &mut Vec<u8>) {
-        let (op, path) = match self {
-            ReadOp::GetData(path) => (OpCode::GetData, path),
-            ReadOp::GetChildren(path) => (OpCode::GetChildren, path),
-        };
-        MultiHeader { op: op.code(), done: false, error: -1 }.encode(out);
+    fn number(&self) -> i32 {
+        if matches!(self, ReadOp::GetData(_)) { OpCode::GetData.code() } else { OpCode::GetChildren.code() }
+    }
+
+    fn encode_body(&self, out: &mut Vec<u8>) {
+        let (ReadOp::GetData(path) | ReadOp::GetChildren(path)) = self;
         put_string(out, path);
         out.put_u8(0);
     }
 }
 
-impl<'a> MultiReadRequest<'a> {
-    pub(crate) fn decode(body: &'a [u8]) -> Result<MultiReadRequest<'a>, JuteError> {
-        let mut d = Decoder::new(body);
-        let mut count = 0;
-        loop {
-            let raw = &body[..body.len() - d.rest().len()];
-            let header = MultiHeader::decode(&mut d)?;
-            if header.done {
-                return Ok(MultiReadRequest { count, raw });
-            }
-            ReadOp::decode(header.op, &mut d)?;
-            count += 1;
-        }
-    }
-
-    /// Wraps `count` reads that [`ReadOp::encode_into`] has encoded.
-    pub fn from_encoded(count: usize, raw: &'a [u8]) -> MultiReadRequest<'a> {
-        MultiReadRequest { count, raw }
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = ReadOp<'a>> + use<'a> {
-        let mut d = Decoder::new(self.raw);
-        (0..self.count).map(move |_| {
-            let header = MultiHeader::decode(&mut d).expect("the operations were checked when they were decoded");
-            ReadOp::decode(header.op, &mut d).expect("the operations were checked when they were decoded")
-        })
-    }
-}
-
-impl Jute for MultiReadRequest<'_> {
-    fn encoded_len(&self) -> usize {
-        self.raw.len() + MultiHeader::LEN
-    }
-
-    fn encode<B: BufMut>(&self, out: &mut B) {
-        out.put_slice(self.raw);
-        MultiHeader::DONE.encode(out);
+impl ReadOp<'_> {
+    /// Appends the read, with its header, to the encoded reads of a multiRead.
+    pub fn encode_into(&self, out: &mut Vec<u8>) {
+        append(self, out);
     }
 }
 
@@ -383,6 +372,6 @@ mod tests {
         assert!(MultiRequest::decode(&[]).is_err(), "the header that marks the end is missing");
         let mut done = Vec::new();
         MultiHeader::DONE.encode(&mut done);
-        assert!(MultiRequest::decode(&done).unwrap().is_empty());
+        assert!(MultiRequest::decode(&done).unwrap().iter().next().is_none());
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! **Invariant**: no more bytes are uncharged than are charged.
 
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

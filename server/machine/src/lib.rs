@@ -5,7 +5,7 @@
 //! the time and the streams, and files are accessed through the engine. This crate's `.clippy.toml` enforces that.
 //!
 //! Each module imports only from those listed above it:
-//! - [`mutation`], [`coverage`], `sync`: the hooks of the simulator and of the model checker;
+//! - [`coverage`], `sync`: the hooks of the simulator and of the model checker;
 //! - [`options`], [`budget`], [`memory`]: the settings, the bounds of queues, and the division of the memory limit;
 //! - [`stages`], [`traffic`]: the timing of writes, and the attribution of requests to clients and paths;
 //! - [`streaming`]: the snapshots and log ranges that a leader sends to a learner;
@@ -26,7 +26,6 @@ pub mod clients;
 pub mod coverage;
 pub mod event_loop;
 pub mod memory;
-pub mod mutation;
 pub mod options;
 pub mod replica;
 pub mod requests;

@@ -14,7 +14,7 @@ use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
 use super::{ConfigError, Members};
 use crate::membership_store::{MY_ID, MergedMembers};
-use corral_machine::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::configuration::server_id;
 use corral_zab::server_spec::{Endpoint, ServerSpec};

@@ -7,7 +7,7 @@ use super::layout::DIR;
 use corral_engine::history::Inventory;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::start_plan::Identities;
-use corral_machine::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 

@@ -11,7 +11,7 @@ use super::source::{Source, choose, has_same_voters, is_reconfigured, is_same_li
 use super::stored::StoredMembers;
 use crate::settings::file::Setting;
 use crate::settings::parsed::{ParsedConfig, configured_members, insert_after_files, is_member};
-use corral_machine::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::configuration::server_id;
 use corral_zab::server_spec::{Endpoint, ServerSpec};

@@ -8,7 +8,7 @@
 //!
 //! **Not here**: reading the lists (`stored`).
 
-use corral_machine::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
 use corral_zab::{Configuration, Membership};

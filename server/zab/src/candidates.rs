@@ -13,7 +13,7 @@
 //! **Not here**: the votes ([`crate::election`]).
 
 use crate::membership::Membership;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::ServerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -44,7 +44,7 @@
 //! **Not here**: connections between members, the history itself, and what an elected leader does.
 
 use crate::membership::Membership;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PeerState, Vote};
 use corral_proto::{ServerId, Zxid};

@@ -10,8 +10,8 @@
 //! **Not here**: the exchange (`peer::progress`), and what follows from a floor (`fencing`).
 
 use crate::ensemble::Ensemble;
-use crate::mutation::{self, Mutation};
 use crate::roster::{History, IDS_MAX, hex};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -40,7 +40,7 @@ use super::quorum::AckTracker;
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::dialect::{Acceptance, Dialect, Promise};
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};

@@ -52,7 +52,6 @@
 //! ```
 
 pub mod coverage;
-pub mod mutation;
 
 pub mod configuration;
 pub mod ensemble;

@@ -33,8 +33,8 @@
 
 use crate::configuration::Configuration;
 use crate::ensemble::Ensemble;
-use crate::mutation::{self, Mutation};
 use crate::server_spec::ServerSpec;
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use std::sync::Arc;
 

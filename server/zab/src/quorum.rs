@@ -2,7 +2,7 @@
 
 use crate::ensemble::Ensemble;
 use crate::membership::Membership;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
 

@@ -28,7 +28,7 @@
 //! **Not here**: where the available transactions come from (memory or the log on disk), and sending them.
 
 use crate::message::Message;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
 

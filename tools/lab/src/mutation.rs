@@ -1,7 +1,7 @@
 //! Mutations: deliberate violations of the central rule of each protocol, to test whether the checks find them.
 //!
 //! They exist only in the tests of this crate, and only in the thread that called `set`. Elsewhere [`is_on`] is the
-//! constant `false`. ZAB has its own (`corral_zab::mutation`).
+//! constant `false`. ZAB has its own (`corral_engine::mutation`).
 //!
 //! **Not here**: the checks.
 

@@ -17,7 +17,7 @@ use crate::simulation::{NetworkFaults, Settings, Simulation};
 use crate::three_phase::ThreePhase;
 use crate::two_phase::TwoPhase;
 use crate::zab::Zab;
-use corral_zab::mutation as zab;
+use corral_engine::mutation as zab;
 
 fn played<P: Subject>(name: &str, seed: u64) -> Simulation<P> {
     let scenario = P::scenarios().into_iter().find(|known| known.name == name).expect("a known scenario");

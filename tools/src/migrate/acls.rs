@@ -2,6 +2,7 @@
 //!
 //! **Invariants**: only reads; a bounded number of them at a time, and of nodes in total.
 
+use crate::notation::Tally;
 use corral_machine::options::Scheme;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::request::{PathWatch, Request};
@@ -12,29 +13,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The number of nodes that are requested at a time.
 const BATCH_NODES: usize = 64;
 
-/// A number of nodes, and one of them.
-#[derive(Debug, Default)]
-pub(super) struct Nodes {
-    pub(super) count: usize,
-    pub(super) example: String,
-}
-
-impl Nodes {
-    fn add(&mut self, path: &str) {
-        if self.count == 0 {
-            path.clone_into(&mut self.example);
-        }
-        self.count += 1;
-    }
-}
-
 /// What the ACLs of a tree need.
 #[derive(Debug, Default)]
 pub(super) struct AclScan {
     /// The nodes that give rights to identities of a scheme which Corral does not know, by scheme.
-    pub(super) unknown: BTreeMap<String, Nodes>,
+    pub(super) unknown: BTreeMap<String, Tally>,
     /// The nodes whose ACL may not be read.
-    pub(super) unreadable: Nodes,
+    pub(super) unreadable: Tally,
     pub(super) seen: usize,
     pub(super) has_more: bool,
 }

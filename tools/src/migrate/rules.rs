@@ -2,10 +2,11 @@
 //!
 //! The rules for settings are the server's own ([`corral_server::config`]).
 
-use super::acls::{AclScan, Nodes};
+use super::acls::AclScan;
 use super::java_files;
 use super::server::ServerView;
 use crate::log::counted;
+use crate::notation::Tally;
 use corral_server::config::keys::{self, KeySupport};
 use corral_server::config::{self, ConfigError, Defaults, Environment, Origin, Setting, old_package};
 use corral_zab::server_spec::ServerSpec;
@@ -363,7 +364,7 @@ pub(super) fn of_observers<'a>(texts: impl Iterator<Item = &'a str>) -> Option<F
 
 pub(super) fn of_acls(scan: &AclScan) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (scheme, Nodes { count, example: path }) in &scan.unknown {
+    for (scheme, Tally { count, example: path }) in &scan.unknown {
         let nodes = counted(*count as u64, "node");
         let what =
             format!("{scheme} identities, which Corral does not support, have permissions on {nodes}: {path:?}, …");
@@ -374,7 +375,7 @@ pub(super) fn of_acls(scan: &AclScan) -> Vec<Finding> {
         ));
     }
 
-    let Nodes { count, example: path } = &scan.unreadable;
+    let Tally { count, example: path } = &scan.unreadable;
     if *count > 0 {
         let nodes = counted(*count as u64, "node");
         let what = format!("the ACL of {nodes} cannot be read: {path:?}, …");

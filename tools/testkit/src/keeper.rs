@@ -67,7 +67,7 @@ impl EncodedRequest {
 pub fn encoded<'a>(operation: &impl Operation<'a>) -> EncodedRequest {
     let mut body = Vec::new();
     operation.encode_body(&mut body);
-    EncodedRequest { op: operation.op(), body }
+    EncodedRequest { op: operation.number(), body }
 }
 
 /// A connection with a session.

@@ -89,7 +89,6 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
         "server/machine",
         "",
         &[
-            "mutation",
             "coverage",
             "sync",
             "options",

@@ -22,7 +22,7 @@ mod listing;
 
 use super::watch_filter::{FilterEntries, FilterKey, Scope};
 use super::watch_index::WatchIndex;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::slots::Slots;
 use corral_engine::tree::path;
 use corral_proto::EventType;

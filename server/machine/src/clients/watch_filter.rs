@@ -15,7 +15,7 @@
 
 use super::changes::CoreSet;
 use super::watch_index::{PARTS, part};
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::EventType;
 use crossbeam::utils::CachePadded;
 use foldhash::quality::FixedState;

@@ -49,9 +49,9 @@ pub use peers::votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOpti
 
 use crate::budget::BudgetState;
 use crate::clients::worker::{Worker, WorkerOptions};
-use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use corral_engine::disk::Disk;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::RecordRun;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_engine::{StorageError, Tree};

@@ -16,9 +16,9 @@
 //! ([`crate::clients::worker`]).
 
 use super::{CoreEnvironment, CoreMachine, ReplicaDriver};
-use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use corral_zab::{TransferError, TransferStatus};
 use std::io::{Read, Write};

@@ -11,8 +11,8 @@
 
 use super::{Replica, Role};
 use crate::memory::Shares;
-use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::ServerId;
 use corral_proto::peer::{PacketKind, PeerState};
 use corral_zab::LinkId;

@@ -5,8 +5,8 @@
 //! **Not here**: what may change and how it is committed ([`corral_zab`]), the files
 //! (`corral_server::membership_store`).
 
-use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ErrorCode, OpCode, Request, SessionId, Zxid};
 use corral_zab::{Configuration, Membership, ZabPeer};
 use std::sync::Arc;

@@ -5,9 +5,9 @@
 //! **Not here**: forwarding them ([`super::following`]), and sending them again ([`super::failover`]).
 
 use super::PendingClient;
-use crate::mutation::{self, Mutation};
 use crate::requests::ReadsWithWrite;
 use crate::requests::session::{ConnId, Renewal};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{SessionId, TxnHeader, Xid};
 use corral_zab::message::Message;
 use std::collections::{BTreeMap, VecDeque};

@@ -11,8 +11,8 @@
 //! **Not here**: the capacity ([`crate::memory`]), and what each operation adds ([`super::sequencer`]).
 
 use crate::memory::RESERVE_FRACTION;
-use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::tree::memory::SESSION_BYTES;
 use corral_proto::{SessionId, Zxid};
 use std::collections::{BTreeMap, VecDeque};

@@ -67,10 +67,10 @@ pub fn outcomes<'a>(writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) 
             (_, MultiResult::Error(_)) => return None,
             (Write::Standard(_), _) => OpResult::from(last),
             (Write::CreateIfNotExists(create), MultiResult::Create { .. } | MultiResult::Check) => {
-                OpResult::success(write.op(), Response::Path(create.path))
+                OpResult::success(write.number(), Response::Path(create.path))
             }
             (Write::TryRemove(_), MultiResult::Delete) | (_, MultiResult::Check) => {
-                OpResult::success(write.op(), Response::Empty)
+                OpResult::success(write.number(), Response::Empty)
             }
             _ => return None,
         };

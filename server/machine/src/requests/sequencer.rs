@@ -20,12 +20,12 @@ use super::prepared::{Action, Content, CreateOptions, Operation, PreparedWrite, 
 use super::quota_usage::QuotaUsage;
 use super::refusal::Refusal;
 use super::subtree::{self, DELETE_LEN, SearchBudget};
-use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, SequencerOptions};
 use crate::requests::identity::Identities;
 use crate::traffic::namespaces::{Names, Namespaces};
 use crate::traffic::sampler::shortened;
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::tree::quota::Quota;
 use corral_engine::tree::{BUILT_IN, CONFIG, Hint, memory, path};
 use corral_proto::acl::perms;

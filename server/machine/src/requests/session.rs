@@ -10,8 +10,8 @@
 //! **Not here**: the txns that open and close sessions (the replica sequences them), clocks (`now` is an
 //! argument).
 
-use crate::mutation::{self, Mutation};
 use crate::requests::session_mark::{is_marked, with_mark};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ErrorCode, ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet};

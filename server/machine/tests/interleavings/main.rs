@@ -24,10 +24,10 @@ mod server;
 mod sync;
 
 use client::Operation::{Get, GetAll, Ping, Set, SetAll, Sync, Watch};
-use corral_machine::mutation::Mutation::{self, *};
+use corral_engine::mutation::Mutation::{self, *};
 // `event_loop` uses these modules by their paths in the library.
 use corral_machine::{
-    budget, clients, coverage, memory, mutation, options, replica, requests, stages, status, streaming, tree_transfer,
+    budget, clients, coverage, memory, options, replica, requests, stages, status, streaming, tree_transfer,
 };
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
@@ -88,7 +88,7 @@ static CASES: [Case; 26] = [
 ];
 
 fn turn_on(mutation: Mutation) {
-    mutation::set(Some(mutation));
+    corral_engine::mutation::set(Some(mutation));
 }
 
 /// The argument with which this program starts itself for one case. The checker may abort the process when it has

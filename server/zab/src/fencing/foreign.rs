@@ -10,9 +10,9 @@
 
 use super::{Applicant, Claim, Context, Decision, Fencing, Notice, State};
 use crate::leadership::LinkId;
-use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History, IDS_MAX};
 use corral_engine::history::cluster_id::ClusterId;
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::Vote;
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;

@@ -10,8 +10,8 @@ use super::{Claim, Context, Decision, Fencing, Foreign, State};
 use crate::ensemble::Ensemble;
 use crate::floors::Floors;
 use crate::leadership::LinkId;
-use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::ServerId;
 use std::collections::BTreeMap;
 

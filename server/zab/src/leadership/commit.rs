@@ -14,7 +14,7 @@ use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
 use crate::message::Message;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::RecordRun;
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};

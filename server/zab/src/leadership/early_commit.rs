@@ -19,7 +19,7 @@ use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage, UP_T
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::message::Message;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 

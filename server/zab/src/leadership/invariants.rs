@@ -3,7 +3,7 @@
 //! **Invariant**: no sequence of packets, valid or not, can make a check fail.
 
 use super::{Leadership, LearnerHandler, Phase, Stage};
-use crate::mutation;
+use corral_engine::mutation;
 
 impl Leadership {
     pub(super) fn check_invariants(&self) {

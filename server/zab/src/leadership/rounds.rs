@@ -10,7 +10,7 @@
 //! **Not here**: when the pings are sent (`crate::peer`).
 
 use super::{LeaderAction, Leadership, LinkId, Phase, SYNCED, Stage};
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::Zxid;
 
 /// The number of a round of pings. The default precedes all rounds, and counts as confirmed.

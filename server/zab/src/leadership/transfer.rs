@@ -5,7 +5,7 @@
 use super::{Leadership, LinkId};
 use crate::dialect::Dialect;
 use crate::membership::Membership;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 
 impl Leadership {

@@ -3,7 +3,7 @@
 //! **Invariant**: no sequence of packets, valid or not, can make a check fail.
 
 use super::{Learner, Phase};
-use crate::mutation;
+use corral_engine::mutation;
 
 impl Learner {
     pub(super) fn check_invariants(&self) {

@@ -24,7 +24,7 @@
 use super::{PeerOptions, Role, ZabPeer, half_tick};
 use crate::dialect::Heartbeat;
 use crate::leadership::Round;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -24,7 +24,7 @@ use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::ensemble::list;
 use crate::membership::Membership;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::ServerId;
 use corral_proto::peer::{Notification, PeerState, Vote};
 use std::collections::{BTreeMap, BTreeSet};

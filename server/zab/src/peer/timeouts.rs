@@ -24,7 +24,7 @@ use crate::dialect::Heartbeat;
 use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
 use crate::message::Message;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::collections::{BTreeMap, VecDeque};

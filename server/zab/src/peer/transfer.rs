@@ -15,7 +15,7 @@ use crate::action::Action;
 use crate::coverage::Probe;
 use crate::dialect::Designation;
 use crate::leadership::{Leadership, LinkId};
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, Zxid};
 use std::fmt;

@@ -18,7 +18,7 @@ use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::ensemble::list;
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::{Notification, PeerState, Vote};
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;

@@ -127,5 +127,5 @@ impl Extended {
 fn single<'a>(operation: &impl Operation<'a>) -> (i32, Vec<u8>) {
     let mut body = Vec::new();
     operation.encode_body(&mut body);
-    (operation.op(), body)
+    (operation.number(), body)
 }

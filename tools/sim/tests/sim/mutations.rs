@@ -6,7 +6,7 @@
 use crate::pins::{self, SEARCH_MAX};
 use crate::plans::{AT_ONCE, DESPITE_STALE_NAMES, HAND_OVER, plan_for};
 use crate::{scratch, threads};
-use corral_machine::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_sim::enumeration::{self, Setup, SyncKind};
 use corral_sim::{Counts, in_parallel, simulate};
 use parking_lot::Mutex;
@@ -19,6 +19,15 @@ fn failure(run: impl FnOnce() -> Counts) -> Option<String> {
     let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     Some(message.unwrap_or("a panic without a message").to_owned())
 }
+
+/// The first three show only while several cores run at once, so the tests of interleavings find them. The last loses no
+/// write, and only the model checker finds it.
+const FOUND_ELSEWHERE: [Mutation; 4] = [
+    Mutation::RefusedRequestsAreDropped,
+    Mutation::NobodyWaitsForCapacity,
+    Mutation::TheTreeIsFreeBeforeCoresAreTold,
+    Mutation::TransfersIgnoreTheTargetsLog,
+];
 
 /// The plans of these mutations take more than ten seconds each, so only `.ci/full seeds` runs them.
 const SLOW: [Mutation; 2] = [Mutation::RecoveryKeepsTheOldTree, Mutation::SlowLearnersPinTheLog];
@@ -71,7 +80,7 @@ fn name(mutation: Mutation) -> String {
 /// Calls `is_detected` for the selected mutations on several threads, and returns those for which it is false.
 /// `CORRAL_SIM_MUTANT` overrides `except`.
 fn undetected(except: &[Mutation], is_detected: impl Fn(Mutation) -> bool + Sync) -> Vec<Mutation> {
-    let all = || Mutation::ALL.iter().copied().filter(|mutation| !Mutation::BETWEEN_CORES.contains(mutation));
+    let all = || Mutation::ALL.iter().copied().filter(|mutation| !FOUND_ELSEWHERE.contains(mutation));
     let by_name = |wanted: &str| {
         all()
             .find(|mutation| name(*mutation) == wanted)

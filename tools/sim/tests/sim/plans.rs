@@ -1,8 +1,8 @@
 //! The fault plans of the tests. A plan depends only on its arguments.
 
 use corral_engine::disk::thresholds::Thresholds;
+use corral_engine::mutation::Mutation;
 use corral_machine::budget::Bounds;
-use corral_machine::mutation::Mutation;
 use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};

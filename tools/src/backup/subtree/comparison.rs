@@ -8,6 +8,7 @@ use super::counters::{Counter, next_number, sequence_number};
 use super::sequel::Sequel;
 use super::step::{self, Action, Expected, Step};
 use super::{PROGRESS_NODES, SYSTEM_NODE};
+use crate::notation::Tally;
 use corral_engine::Tree;
 use corral_engine::tree::{NodeId, path};
 use corral_net::client::{BlockingClient, ClientError};
@@ -25,22 +26,6 @@ const BATCH_NODES: usize = 256;
 
 /// With its ACL, a larger value may exceed the default `jute.maxbuffer`, although it fits into a `setData` request.
 pub(super) const CREATE_BYTES_MAX: usize = 1_000_000;
-
-/// A number of nodes, and the first of them.
-#[derive(Default)]
-pub(super) struct Tally {
-    pub(super) count: usize,
-    pub(super) example: String,
-}
-
-impl Tally {
-    pub(super) fn add(&mut self, path: &str) {
-        if self.count == 0 {
-            path.clone_into(&mut self.example);
-        }
-        self.count += 1;
-    }
-}
 
 /// The nodes of the backup by their state in the ensemble.
 #[derive(Default)]

@@ -9,10 +9,11 @@
 //! **Invariants**: nothing is changed. The client needs no identity if the nodes' own ACLs permit the restore.
 
 use super::access::{Access, Operation};
-use super::comparison::{CREATE_BYTES_MAX, Comparison, Directory, Nodes, Tally, find_reused};
+use super::comparison::{CREATE_BYTES_MAX, Comparison, Directory, Nodes, find_reused};
 use super::counters::{Counter, Obstacle, apply_limit};
 use super::multi::{INCREMENT_BYTES_MAX, increment_bytes};
 use super::step::{Action, Expected, Markers, Step, THIS_CLIENT};
+use crate::notation::Tally;
 use corral_engine::Tree;
 use corral_engine::tree::{NodeId, path};
 use corral_net::client::{BlockingClient, ClientError};

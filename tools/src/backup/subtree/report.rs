@@ -2,13 +2,14 @@
 //!
 //! **Invariant**: paths are printed without control characters.
 
-use super::comparison::{Nodes, Tally};
+use super::comparison::Nodes;
 use super::counters::{Counter, Obstacle};
 use super::deletions::{Deletions, Run};
 use super::plan::Plan;
 use super::recent::Recent;
 use super::step::Action;
 use crate::log::counted;
+use crate::notation::Tally;
 use crate::time::format_ms;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;

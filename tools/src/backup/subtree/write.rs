@@ -5,11 +5,12 @@
 //! fails. The counters are read back before the temporary ACLs are removed.
 
 use super::PROGRESS_NODES;
-use super::comparison::{Tally, find_reused};
+use super::comparison::find_reused;
 use super::counters::{Counter, next_number, sequence_number};
 use super::multi::{Multi, failed_op, increment_bytes};
 use super::plan::{Plan, advance};
 use super::step::{Action, Expected, Markers, Step, THIS_CLIENT};
+use crate::notation::Tally;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_net::client::{BlockingClient, error_name};

@@ -14,7 +14,6 @@ use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
 use super::{Port, Worker};
 use crate::clients::session_passwords::Verdict;
-use crate::mutation::{self, Mutation};
 use crate::requests::refusal::Refusal;
 use crate::requests::session::Renewal;
 use crate::requests::session_mark::{is_marked, with_mark};
@@ -22,6 +21,7 @@ use crate::traffic::activity::Activity;
 use crate::traffic::ranking::Measure;
 use crate::traffic::sampler::Operation;
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId};
 use std::time::Duration;
 

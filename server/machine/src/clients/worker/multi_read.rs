@@ -19,7 +19,7 @@ use super::reads::{View, short_list};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::{ChildList, Progress};
 use corral_engine::tree::path;

@@ -10,8 +10,8 @@
 //! **Not here**: which sessions are active ([`super::activity`]), and the confirmation ([`crate::replica`]).
 
 use crate::clients::delivery::ReportNumber;
-use crate::mutation::{self, Mutation};
 use crate::requests::session::{contact_timeout, lease_slack_max};
+use corral_engine::mutation::{self, Mutation};
 use std::time::Duration;
 
 /// A client that is late with this many pings in a row does not ping after a third of its timeout.

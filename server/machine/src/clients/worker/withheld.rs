@@ -18,10 +18,10 @@
 use super::queue::ByteQueue;
 use crate::budget::{Budget, BudgetState};
 use crate::clients::watch::{WatchKind, Watches};
-use crate::mutation::{self, Mutation};
 use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::tree::NodeId;
 use corral_proto::acl::perms;
 use corral_proto::request::WatcherType;

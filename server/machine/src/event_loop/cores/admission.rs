@@ -20,8 +20,8 @@
 use super::exchange::CoreExchange;
 use super::inbox::RequestBatch;
 use crate::budget::Bounds;
-use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::TxnHeader;
 

@@ -11,9 +11,9 @@ use super::port::ReplicaPort;
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::Interest;
 use crate::clients::worker::{Port, Worker};
-use crate::mutation::{self, Mutation};
 use crate::sync::RwLockReadGuard;
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use std::ops::ControlFlow;
 use std::time::Duration;
 

@@ -8,13 +8,13 @@
 mod alarm;
 
 use super::jobs::LogProgress;
-use crate::mutation::{self, Mutation};
 use alarm::Alarm;
 use corral_engine::StorageError;
 use corral_engine::disk::Disk;
 use corral_engine::histogram::Histogram;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::{Durable, Log, SyncBarrier};
 use corral_proto::Zxid;
 use corral_zab::floors::Floors;

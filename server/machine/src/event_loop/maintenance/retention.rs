@@ -12,9 +12,9 @@
 
 use crate::coverage::Probe;
 use crate::event_loop::member::MemberState;
-use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
 use corral_engine::disk::Disk;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::{Log, Released};
 use corral_proto::Zxid;
 use corral_zab::leadership::Leadership;

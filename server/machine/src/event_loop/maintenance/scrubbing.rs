@@ -22,10 +22,10 @@
 use crate::coverage::Probe;
 use crate::event_loop::jobs::ScrubEvent;
 use crate::event_loop::member::ScrubOptions;
-use crate::mutation::{self, Mutation};
 use crate::status::ScrubStats;
 use corral_engine::disk::Disk;
 use corral_engine::history::scrub::ScrubOrder;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::snapshot;
 use corral_engine::txnlog::{Log, Released};
 use corral_proto::Zxid;

@@ -15,10 +15,10 @@ pub(super) mod votes;
 
 use super::{PeerEvent, TurnError};
 use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use crate::streaming::TreeSample;
 use crate::tree_transfer::TreeReceiver;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::tree::summary::WriteSummary;
 use corral_proto::peer::Notification;
 use corral_zab::LinkId;

@@ -6,7 +6,7 @@
 //! **Not here**: the connections ([`super::votes`]).
 
 use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::ServerId;
 use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
 use corral_zab::{Configuration, Membership, PeerPort};

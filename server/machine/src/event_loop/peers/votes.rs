@@ -34,8 +34,8 @@ use crate::event_loop::PeerEvent;
 use corral_zab::roster::{Credentials, Incarnation, Roster};
 
 use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
 use bytes::{Buf, BufMut, BytesMut};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::peer::vote::FRAME_MAX;
 use corral_proto::peer::{Hello, Notification, Parsed, PeerState};
 use corral_proto::{Jute, ServerId, Zxid};

@@ -11,9 +11,9 @@
 
 use crate::clients::delivery::ReportNumber;
 use crate::clients::worker::ActiveSessions;
-use crate::mutation::{self, Mutation};
 use crate::replica::{Replica, Role};
 use crate::requests::session::{Owner, contact_timeout};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::{SessionId, Zxid};
 use corral_zab::dialect::{Dialect, SessionNotice};
 use corral_zab::{LinkId, Round};

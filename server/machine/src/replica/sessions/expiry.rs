@@ -10,7 +10,7 @@
 //! **Not here**: the deadlines ([`crate::requests::session`]), and closing a session ([`super::closing`]).
 
 use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
+use corral_engine::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use corral_zab::{PeerOptions, Round, ZabPeer};
 use std::time::Duration;

@@ -11,11 +11,11 @@
 //! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::life_cycle`]).
 
 use super::attachments::SessionClient;
-use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica, Role, TxnSource, millis};
 use crate::requests::session::{Owner, Renewal};
 use crate::requests::session_mark::{is_marked, marked_sessions, with_mark};
 use corral_engine::Tree;
+use corral_engine::mutation::{self, Mutation};
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, Revalidated};

@@ -33,7 +33,7 @@ fn a_request_that_is_read_as_the_hold_begins_is_answered_after_it() {
 fn a_handshake_waits_for_the_end_of_the_hold() {
     let mut rig = Rig::new();
     begin_hold(&mut rig, Duration::ZERO);
-    let slot = rig.handshake(hello(SessionId::NONE));
+    rig.handshake(hello(SessionId::NONE));
     rig.settle();
     assert!(rig.port.opened.is_empty());
 

@@ -5,8 +5,8 @@
 
 use super::super::flow::{FlowLimits, Load};
 use super::Links;
-use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
+use corral_engine::mutation::{self, Mutation};
 use corral_zab::LinkId;
 use corral_zab::dialect::Receipt;
 use corral_zab::leadership::Leadership;
