@@ -131,12 +131,9 @@ fn nodes_that_a_replay_deletes_or_recreates_are_no_lost_writes() {
     }
     client.request(&Request::Delete(delete("/deleted"))).unwrap();
 
-    let mut parts = Vec::new();
     let [make, change] = [MultiOp::Create(create("/twice", b"", 0)), MultiOp::SetData(set("/twice"))];
-    for part in [make, change, MultiOp::Delete(delete("/twice")), make, change] {
-        part.encode_into(&mut parts);
-    }
-    client.request(&Request::Multi(MultiRequest::from_encoded(5, &parts))).unwrap();
+    let parts = [make, change, MultiOp::Delete(delete("/twice")), make, change];
+    client.request(&Request::Multi(MultiRequest::of(&parts, &mut Vec::new()))).unwrap();
     client.close().unwrap();
     let file = capture.file.clone();
     capture.end();

@@ -77,6 +77,16 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
         Batch { count, raw, operations: PhantomData }
     }
 
+    /// Encodes `operations` into `buffer`.
+    pub fn of(operations: &[T], buffer: &'a mut Vec<u8>) -> Batch<'a, T> {
+        buffer.clear();
+        for operation in operations {
+            append(operation, buffer);
+        }
+        Batch::from_encoded(operations.len(), buffer)
+    }
+
+    /// The whole body of a request with these operations.
     pub fn encode(operations: &[T]) -> Vec<u8> {
         let mut body = Vec::new();
         for operation in operations {

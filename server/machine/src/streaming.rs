@@ -371,6 +371,7 @@ pub(crate) mod tests {
     use super::*;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{Txn, TxnEntry, TxnHeader, Xid};
+    use corral_testkit::contents;
 
     pub(crate) fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
         let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 1000 + zxid };
@@ -379,16 +380,6 @@ pub(crate) mod tests {
 
     pub(crate) fn create<'a>(path: &'a str, acl: AclList<'a>, parent_cversion: i32) -> Txn<'a> {
         Txn::Create(CreateTxn { path, data: Some(b"data"), acl, ephemeral: path.contains("eph"), parent_cversion })
-    }
-
-    pub(crate) fn dump(tree: &Tree) -> Vec<String> {
-        let mut nodes = Vec::new();
-        tree.walk(0, usize::MAX, |path, image| {
-            nodes.push(format!("{path} {image:?}"));
-            true
-        });
-        nodes.sort();
-        nodes
     }
 
     pub(crate) fn small() -> Tree {

@@ -115,11 +115,12 @@ impl TreeReceiver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::streaming::tests::{apply, create, dump, small};
+    use crate::streaming::tests::{apply, create, small};
     use corral_engine::snapshot::format::Compression;
     use corral_engine::snapshot::reader;
     use corral_engine::snapshot::writer::SnapshotOptions;
     use corral_proto::{AclList, Txn};
+    use corral_testkit::contents;
 
     const ZOOKEEPER: TreeFormat = TreeFormat::Stream { names_fuzzy_end: false };
     const NAMED: TreeFormat = TreeFormat::Stream { names_fuzzy_end: true };
@@ -174,7 +175,7 @@ mod tests {
                 file.finish(arrived.digest());
                 let (stored, _) = reader::load(&dir.path().join("received.new"), 3, |_| ()).unwrap();
                 for got in [arrived, stored] {
-                    assert_eq!(dump(&got), dump(&tree));
+                    assert_eq!(contents(&got), contents(&tree));
                     assert_eq!(
                         (got.sessions(), got.last_applied(), got.ephemeral_count()),
                         (tree.sessions(), start, 1)
@@ -209,7 +210,7 @@ mod tests {
 
             let (mut arrived, _) = receiver.finish();
             change(&mut arrived);
-            assert_eq!(dump(&arrived), dump(&tree));
+            assert_eq!(contents(&arrived), contents(&tree));
         }
     }
 

@@ -248,19 +248,9 @@ mod tests {
     use corral_proto::request::PathVersion;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{SessionId, SubTxns, TxnHeader, Xid};
+    use corral_testkit::contents;
     use rand::rngs::SmallRng;
     use rand::{RngExt, SeedableRng};
-
-    /// All nodes and sessions.
-    fn dump(tree: &Tree) -> Vec<String> {
-        let mut all: Vec<String> = tree.sessions().iter().map(|session| format!("{session:?}")).collect();
-        tree.walk(0, usize::MAX, |path, image| {
-            all.push(format!("{path} {image:?}"));
-            true
-        });
-        all.sort();
-        all
-    }
 
     /// A random transaction that fits the tree, encoded.
     fn next_txn(tree: &Tree, random: &mut SmallRng) -> Box<[u8]> {
@@ -334,7 +324,7 @@ mod tests {
                 .unwrap_or_else(|why| panic!("seed {seed}: {why}"));
             let mut decoder = SnapshotDecoder::new(walk.end, 1 << 20, 2);
             decoder.take_nodes(&file[HEADER.len()..]).unwrap();
-            assert_eq!(dump(&decoder.finish()), dump(&tree), "seed {seed}");
+            assert_eq!(contents(&decoder.finish()), contents(&tree), "seed {seed}");
         }
     }
 

@@ -11,11 +11,7 @@ fn new(path: &str, flags: i32) -> CreateRequest<'_> {
 }
 
 fn multi(client: &mut BlockingClient, parts: &[MultiOp<'_>]) {
-    let mut encoded = Vec::new();
-    for part in parts.iter() {
-        part.encode_into(&mut encoded);
-    }
-    client.request(&Request::Multi(MultiRequest::from_encoded(parts.len(), &encoded))).unwrap();
+    client.request(&Request::Multi(MultiRequest::of(parts, &mut Vec::new()))).unwrap();
 }
 
 #[test]

@@ -38,12 +38,9 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
             while !stop.load(Ordering::Relaxed) {
                 nth += 1;
                 let data = nth.to_string();
-                let mut both = Vec::new();
-                for path in pair {
-                    let set = SetDataRequest { path, data: Some(data.as_bytes()), version: -1 };
-                    MultiOp::SetData(set).encode_into(&mut both);
-                }
-                client.request(&Request::Multi(MultiRequest::from_encoded(2, &both))).unwrap();
+                let both = pair
+                    .map(|path| MultiOp::SetData(SetDataRequest { path, data: Some(data.as_bytes()), version: -1 }));
+                client.request(&Request::Multi(MultiRequest::of(&both, &mut Vec::new()))).unwrap();
                 create(&mut client, &format!("/first/{:0100}", 1999 + nth), b"").unwrap();
                 // The tree keeps its size. Otherwise each download would make the next one longer.
                 let oldest = format!("/first/{:0100}", nth - 1);

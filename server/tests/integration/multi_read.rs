@@ -8,18 +8,10 @@ use corral_proto::{ErrorCode, Request};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{Server, WAIT_MAX, create, get, high_water_mib, temp_dir};
 
-fn encode_reads(path: &str, times: usize) -> Vec<u8> {
-    let mut reads = Vec::new();
-    for _ in 0..times {
-        ReadOp::GetData(path).encode_into(&mut reads);
-    }
-    reads
-}
-
 /// Reads one node `times` times in a multiRead.
 fn read(client: &mut BlockingClient, path: &str, times: usize) -> Result<(), ErrorCode> {
-    let reads = encode_reads(path, times);
-    match client.request(&Request::MultiRead(MultiReadRequest::from_encoded(times, &reads))) {
+    let reads = vec![ReadOp::GetData(path); times];
+    match client.request(&Request::MultiRead(MultiReadRequest::of(&reads, &mut Vec::new()))) {
         Ok(Response::Multi(results)) => assert_eq!(results.len(), times),
         Ok(other) => panic!("{other:?}"),
         Err(error) => return Err(error.code().expect("the connection stays open")),
@@ -77,8 +69,7 @@ fn clients_that_do_not_read_hold_only_one_reply_above_16_mib() {
     create(&mut client, "/a", &vec![0; 1_000_000]).unwrap();
     let before = high_water_mib(server.pid());
 
-    let reads = encode_reads("/a", 40);
-    let request = payload(1, &Request::MultiRead(MultiReadRequest::from_encoded(40, &reads)));
+    let request = payload(1, &Request::MultiRead(MultiReadRequest::of(&[ReadOp::GetData("/a"); 40], &mut Vec::new())));
     let mut stalled = [(); 8].map(|()| RawClient::with_session(server.address, WAIT_MAX));
     for connection in &mut stalled {
         connection.send([request.clone()]).unwrap();

@@ -68,20 +68,13 @@ fn every_way_to_use_a_path_is_attributed_to_it() {
     let read = |path| PathWatch { path, watch: false };
     let write = |path| SetDataRequest { path, data: None, version: -1 };
     let [mut writes, mut short_reads, mut long_reads] = [const { Vec::new() }; 3];
-    for path in ["/plain", "/small"] {
-        MultiOp::SetData(write(path)).encode_into(&mut writes);
-    }
-    for path in ["/small", "/large"] {
-        ReadOp::GetData(path).encode_into(&mut short_reads);
-        ReadOp::GetData("/huge").encode_into(&mut long_reads);
-    }
     let requests = [
         Request::GetData(read("/plain")),
-        Request::Multi(MultiRequest::from_encoded(2, &writes)),
+        Request::Multi(MultiRequest::of(&["/plain", "/small"].map(write).map(MultiOp::SetData), &mut writes)),
         Request::GetData(read("/between")),
         Request::SetData(write("/plain")),
-        Request::MultiRead(MultiReadRequest::from_encoded(2, &short_reads)),
-        Request::MultiRead(MultiReadRequest::from_encoded(2, &long_reads)),
+        Request::MultiRead(MultiReadRequest::of(&["/small", "/large"].map(ReadOp::GetData), &mut short_reads)),
+        Request::MultiRead(MultiReadRequest::of(&[ReadOp::GetData("/huge"); 2], &mut long_reads)),
         Request::GetChildren(read("/wide")),
     ];
     client.pipeline(&requests, |_, header, _| assert_eq!(header.error, 0)).unwrap();

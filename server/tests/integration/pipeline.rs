@@ -62,11 +62,7 @@ fn create(path: &str) -> (i32, Vec<u8>) {
 
 /// A request that reads the same list of children `times` times.
 fn multi_read(path: &str, times: usize) -> (i32, Vec<u8>) {
-    let mut reads = Vec::new();
-    for _ in 0..times {
-        ReadOp::GetChildren(path).encode_into(&mut reads);
-    }
-    request(&Request::MultiRead(MultiReadRequest::from_encoded(times, &reads)))
+    request(&Request::MultiRead(MultiReadRequest::of(&vec![ReadOp::GetChildren(path); times], &mut Vec::new())))
 }
 
 /// Runs `test` against a standalone server and against a follower. They handle a `sync` in different ways.

@@ -62,11 +62,8 @@ impl Client {
     fn write(&mut self) {
         let key = self.random.random_range(0..KEYS.len());
         if self.random.random_ratio(1, 4) {
-            let mut raw = Vec::new();
-            for path in PAIR {
-                MultiOp::SetData(SetDataRequest { path, data: None, version: -1 }).encode_into(&mut raw);
-            }
-            self.client.request(&Request::Multi(MultiRequest::from_encoded(2, &raw))).expect("the server replies");
+            let both = PAIR.map(|path| MultiOp::SetData(SetDataRequest { path, data: None, version: -1 }));
+            self.client.request(&Request::Multi(MultiRequest::of(&both, &mut Vec::new()))).expect("the server replies");
         } else {
             self.request(key, &Request::SetData(SetDataRequest { path: KEYS[key], data: Some(b"x"), version: -1 }));
         }
@@ -80,10 +77,7 @@ impl Client {
             0 => self.request(key, &Request::Exists(PathWatch { path, watch })),
             1 => {
                 let mut raw = Vec::new();
-                for path in PAIR.iter() {
-                    ReadOp::GetData(path).encode_into(&mut raw);
-                }
-                let request = Request::MultiRead(MultiReadRequest::from_encoded(2, &raw));
+                let request = Request::MultiRead(MultiReadRequest::of(&PAIR.map(ReadOp::GetData), &mut raw));
                 let Response::Multi(results) = self.client.request(&request).expect("the server replies") else {
                     panic!("a multiRead has another kind of reply");
                 };

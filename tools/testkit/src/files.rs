@@ -7,6 +7,17 @@ use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+/// The nodes and the sessions of a tree, in an order that does not depend on how it was built.
+pub fn contents(tree: &Tree) -> Vec<String> {
+    let mut all = vec![format!("{:?}", tree.sessions())];
+    tree.walk(0, usize::MAX, |path, image| {
+        all.push(format!("{path} {image:?}"));
+        true
+    });
+    all.sort();
+    all
+}
+
 /// The root of the source tree.
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in tools/testkit")

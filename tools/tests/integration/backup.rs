@@ -74,14 +74,8 @@ fn write_and_stop(server: Embedded, writes: u64) {
     server.stop().unwrap();
 }
 
-fn dump(tree: &Tree) -> (Vec<String>, String) {
-    let mut nodes = Vec::new();
-    tree.walk(0, usize::MAX, |path, image| {
-        nodes.push(format!("{path} {image:?}"));
-        true
-    });
-    nodes.sort();
-    (nodes, format!("{:?} {}", tree.sessions(), tree.last_applied()))
+fn dump(tree: &Tree) -> (Vec<String>, Zxid) {
+    (corral_testkit::contents(tree), tree.last_applied())
 }
 
 fn restored(dir: &Path) -> Tree {

@@ -78,20 +78,10 @@ impl Client {
                 *self.sets.entry(path).or_default() += 1;
                 Request::SetData(set(path))
             }
-            Operation::SetAll => {
-                for path in NODES.iter() {
-                    MultiOp::SetData(set(path)).encode_into(&mut parts);
-                }
-                Request::Multi(MultiRequest::from_encoded(NODES.len(), &parts))
-            }
+            Operation::SetAll => Request::Multi(MultiRequest::of(&NODES.map(set).map(MultiOp::SetData), &mut parts)),
             Operation::Get(path) => Request::GetData(PathWatch { path, watch: false }),
             Operation::Watch(path) => Request::GetData(PathWatch { path, watch: true }),
-            Operation::GetAll => {
-                for path in NODES.iter() {
-                    ReadOp::GetData(path).encode_into(&mut parts);
-                }
-                Request::MultiRead(MultiReadRequest::from_encoded(NODES.len(), &parts))
-            }
+            Operation::GetAll => Request::MultiRead(MultiReadRequest::of(&NODES.map(ReadOp::GetData), &mut parts)),
             Operation::Sync => Request::Sync(Some("/")),
             Operation::Ping => Request::Ping,
         };

@@ -100,23 +100,14 @@ impl Client {
             }
             Purpose::Delete(path) => Request::Delete(PathVersion { path, version: -1 }),
             Purpose::CreateTwins => {
-                for path in TWINS {
-                    MultiOp::Create(create(path, data.as_bytes(), 0)).encode_into(&mut raw);
-                }
-                Request::Multi(MultiRequest::from_encoded(TWINS.len(), &raw))
+                let creates = TWINS.map(|path| MultiOp::Create(create(path, data.as_bytes(), 0)));
+                Request::Multi(MultiRequest::of(&creates, &mut raw))
             }
             Purpose::SetTwins => {
-                for path in TWINS {
-                    MultiOp::SetData(set(path, data.as_bytes())).encode_into(&mut raw);
-                }
-                Request::Multi(MultiRequest::from_encoded(TWINS.len(), &raw))
+                let sets = TWINS.map(|path| MultiOp::SetData(set(path, data.as_bytes())));
+                Request::Multi(MultiRequest::of(&sets, &mut raw))
             }
-            Purpose::GetTwins => {
-                for path in TWINS {
-                    ReadOp::GetData(path).encode_into(&mut raw);
-                }
-                Request::MultiRead(MultiReadRequest::from_encoded(TWINS.len(), &raw))
-            }
+            Purpose::GetTwins => Request::MultiRead(MultiReadRequest::of(&TWINS.map(ReadOp::GetData), &mut raw)),
             Purpose::FailingMulti => {
                 let ops = [
                     MultiOp::Create(create(NEVER_CREATED, b"", 0)),
@@ -124,10 +115,7 @@ impl Client {
                     MultiOp::Check(PathVersion { path: "/", version: i32::MAX }),
                     MultiOp::Delete(PathVersion { path: TWINS[1], version: -1 }),
                 ];
-                for op in &ops {
-                    op.encode_into(&mut raw);
-                }
-                Request::Multi(MultiRequest::from_encoded(ops.len(), &raw))
+                Request::Multi(MultiRequest::of(&ops, &mut raw))
             }
             Purpose::CreateParent => Request::Create(create(PARENT, b"", 0)),
             Purpose::ChangeChild(path, true) => Request::Create(create(path, b"", 0)),

@@ -400,19 +400,11 @@ impl Rig {
     }
 
     fn multi(&mut self, slot: u32, xid: i32, ops: &[MultiOp<'_>]) {
-        let mut raw = Vec::new();
-        for op in ops {
-            op.encode_into(&mut raw);
-        }
-        self.request(slot, xid, Request::Multi(MultiRequest::from_encoded(ops.len(), &raw)));
+        self.request(slot, xid, Request::Multi(MultiRequest::of(ops, &mut Vec::new())));
     }
 
     fn multi_read(&mut self, slot: u32, xid: i32, ops: &[ReadOp<'_>]) {
-        let mut raw = Vec::new();
-        for op in ops {
-            op.encode_into(&mut raw);
-        }
-        self.request(slot, xid, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
+        self.request(slot, xid, Request::MultiRead(MultiReadRequest::of(ops, &mut Vec::new())));
     }
 
     /// Sends setWatches, or setWatches2 if there are recursive watches.

@@ -320,9 +320,7 @@ fn a_multi_read_answers_each_read_by_itself() {
     rig.multi_read(a, 1, &ops);
     assert_eq!(rig.received(a), ["1: ok [b c] NoNode new v0 [] @3"]);
     // A write operation is not valid in a multiRead.
-    let mut write = Vec::new();
-    MultiOp::Check(PathVersion { path: "/a", version: -1 }).encode_into(&mut write);
-    let body = MultiRequest::from_encoded(1, &write).to_vec();
+    let body = MultiRequest::encode(&[MultiOp::Check(PathVersion { path: "/a", version: -1 })]);
     rig.request_encoded(a, 2, OpCode::MultiRead, &body);
     assert_eq!(rig.received(a), ["2: MarshallingError @3"]);
 }

@@ -268,11 +268,7 @@ fn check(path: &str, version: i32) -> MultiOp<'_> {
 }
 
 fn multi(ops: &[MultiOp<'_>]) -> Vec<u8> {
-    let mut raw = Vec::new();
-    for op in ops.iter() {
-        op.encode_into(&mut raw);
-    }
-    MultiRequest::from_encoded(ops.len(), &raw).to_vec()
+    MultiRequest::encode(ops)
 }
 
 type Contents = (String, Stat, Option<Vec<u8>>, Vec<u8>);
