@@ -371,7 +371,6 @@ pub(crate) mod tests {
     use super::*;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{Txn, TxnEntry, TxnHeader, Xid};
-    use corral_testkit::contents;
 
     pub(crate) fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
         let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 1000 + zxid };

@@ -42,7 +42,7 @@ pub fn printable_json(json: impl Display) -> String {
     // A serializer escapes everything below the space in strings, so any such character is part of the layout.
     let needs_escape = |c: char| c > ' ' && is_terminal_control(c);
     let json = json.to_string();
-    if !json.contains(needs_escape) {
+    if is_plain(json.as_bytes()) || !json.contains(needs_escape) {
         return json;
     }
 
