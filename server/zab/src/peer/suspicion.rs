@@ -7,7 +7,8 @@
 //! leaves alone, which would cost its clients their connections.
 //!
 //! A member that has missed all this still suspects its leader, and a leader without a quorum suspects itself. The
-//! voters answer them with the later epoch, and they leave then.
+//! voters answer them with the later epoch, and they leave then. That leader also leaves if it forms a quorum with the
+//! voters that are looking, because they cannot join it without its silent followers.
 //!
 //! A member also suspects a leader that it has just chosen, if that does not name its epoch in time. The members leave
 //! in the same way, but there is no epoch to depose. That leader learns of it like one without a quorum.
@@ -315,9 +316,10 @@ impl Suspicions {
         self.depose_if_agreed(now, member, membership)
     }
 
-    /// Makes a follower leave if a quorum suspects its leader.
+    /// Makes a member leave if a quorum suspects its leader.
     fn depose_if_agreed(&mut self, now: Duration, member: &Situation, membership: &Membership) -> Option<Step> {
-        if self.repeat_at.is_none() || member.state != PeerState::Following {
+        let leads = member.state == PeerState::Leading && member.serving;
+        if self.repeat_at.is_none() || member.state != PeerState::Following && !leads {
             return None;
         }
 
@@ -327,7 +329,8 @@ impl Suspicions {
         }
 
         let voters = list(membership.voters().filter(|voter| agrees(*voter)), ", ");
-        Some(self.depose(now, member, format!("a quorum suspects the leader or has none: servers {voters}")))
+        let why = format!("a quorum suspects the leader or has none: servers {voters}");
+        Some(if leads { Step::Leave(ElectionCause::QuorumLost, why) } else { self.depose(now, member, why) })
     }
 
     fn depose(&mut self, now: Duration, member: &Situation, why: String) -> Step {

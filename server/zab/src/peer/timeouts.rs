@@ -220,7 +220,8 @@ impl LearnerTimeouts {
             let writing = Duration::from_secs(bytes / WRITTEN_BYTES_PER_S);
             let tries = self.late.get(&sid).copied().unwrap_or_default();
             timeouts.silent_until = timeouts.silent_until.max(now + (self.catch_up_timeout + writing) * (1 << tries));
-            timeouts.active_until = timeouts.active_until.max(now + writing);
+            // What it has taken may still be in the kernel's buffers, for about as long as the rest has needed.
+            timeouts.active_until = timeouts.active_until.max(now + writing + now.saturating_sub(self.began_at));
             self.first_quorum = self.first_quorum.max(self.catch_up_timeout + writing);
             self.progress(leadership, link, now);
         }

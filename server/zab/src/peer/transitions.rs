@@ -349,7 +349,9 @@ impl ZabPeer {
             let has_left = (notification.round > self.election.round() && !is_outsider || fencing.has_left(from))
                 && leadership.lacks_first_quorum(|link| leadership.learner(link) != Some(from))
                 && timeouts.is_connect_grace_over(now);
-            let is_deserted = self.options.has_failover()
+            // A voter marks its votes only if it could elect a leader without the others.
+            let is_deserted = annex.suspicion.is_some()
+                && self.options.has_failover()
                 && !is_outsider
                 && timeouts.is_deserted(leadership, self.suspicions.attempts(), now);
             if is_deserted {

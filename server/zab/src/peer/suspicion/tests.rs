@@ -260,7 +260,7 @@ fn a_successor_that_freezes_before_it_names_its_epoch_is_given_up_after_a_tick()
     assert_eq!(rig.leaders([1, 2, 3]), [3; 3]);
 }
 
-/// Regression: the new leader waited for `initLimit`, and the restarted member could not join it alone.
+/// Regression: the new leader waited for `initLimit` or `syncLimit`, and the restarted member could not join it alone.
 #[test]
 fn a_new_leader_whose_follower_freezes_at_any_step_serves_with_a_restarted_member() {
     let mut base = Rig::of_three();
@@ -278,14 +278,15 @@ fn a_new_leader_whose_follower_freezes_at_any_step_serves_with_a_restarted_membe
                 take_and_tick(run)(cluster, step);
             },
         );
-        if rig.leaders([2]) == [2] && rig.peer(2).epochs().current == 2 {
-            return assert!(steps > 10, "only {steps} steps were tried");
-        }
+        let is_last = rig.leaders([1]) == [2];
 
         rig.cluster.take(Step::Start(ServerId(3), 9), run);
         rig.run(2 * TICK, isolates(1));
         let [second, third] = rig.leaders([2, 3]);
         assert!(second > 0 && second == third, "no leader after {steps} steps");
+        if is_last {
+            break;
+        }
     }
 }
 
