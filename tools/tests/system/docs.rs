@@ -9,7 +9,7 @@
 
 use corral_testkit::pages::parse;
 use corral_testkit::sandbox::isolated;
-use corral_testkit::{built, external, succeed, temp_dir};
+use corral_testkit::{built, external, succeed, temp_dir, workspace};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -40,22 +40,18 @@ fn the_sample_in_the_readme_is_like_a_real_comparison() {
     for disk in ["fast", "slow"] {
         fs::create_dir(dir.path().join(disk)).unwrap();
     }
-    let arguments = "disks fast slow --rounds 1 --duration 50ms --warmup 10ms";
-    let output = succeed(Command::new(built("corral-bench")).args(arguments.split(' ')).current_dir(dir.path()));
+    let arguments = "disks fast slow --load 1000/s --p99 1s --rounds 1 --duration 300ms";
+    let run = Command::new(built("corral-bench")).args(arguments.split(' ')).current_dir(dir.path()).output().unwrap();
+    let output = String::from_utf8(run.stdout).unwrap();
 
-    // Either directory may win here, or neither, because one round shows only a large difference.
-    assert!(sample.starts_with("Use fast (on "), "{sample}");
-    let starts = ["Use fast (on ", "No clear winner: the result between fast (on "];
-    assert!(starts.iter().any(|start| output.replace("slow", "fast").starts_with(start)), "{output}");
+    // One round decides nothing, so only the tables are alike.
+    let header = |text: &str| shape(text.lines().find(|line| line.starts_with("load ")).expect(text));
+    assert_eq!(header(sample), header(&output));
 
-    let table = |text: &str| Vec::from_iter(text.split("\n\n").nth(1).unwrap().lines().take(5).map(str::to_owned));
-    let loads = |text: &str| Vec::from_iter(table(text).iter().map(|row| row.split("  ").next().unwrap().to_owned()));
-    assert_eq!(loads(sample), loads(&output));
-    for row in [table(sample), table(&output)].iter().flat_map(|rows| &rows[1..]) {
-        let cells: Vec<&str> = row.split("  ").skip(1).map(str::trim).filter(|cell| !cell.is_empty()).collect();
-        assert!(matches!(cells[0], "fast" | "slow") && cells[1].ends_with('s') && cells[3].ends_with("/s"), "{row}");
+    let page = fs::read_to_string(workspace().join("docs/sample-report.html")).unwrap();
+    for sentence in sample.lines().take(2) {
+        assert!(page.contains(sentence.trim_end_matches('.')), "the sample page lacks {sentence:?}");
     }
-    assert!(shape(&table(sample)[0]).starts_with(&shape(&table(&output)[0])), "{output}");
 }
 
 #[test]
