@@ -8,7 +8,7 @@
 //! **Invariant**: a server is cleared only by a comparison between a leader and its learner that is newer than its
 //! mismatches.
 
-use super::rules::{Finding, Severity};
+use super::finding::{Finding, Severity};
 use super::server::{ServerView, TIMEOUT};
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, ClientError, Session};

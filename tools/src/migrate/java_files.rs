@@ -1,6 +1,6 @@
 //! The files beside `zoo.cfg` that only Java's libraries read, and that therefore lose their effect.
 
-use super::rules::{Finding, Severity};
+use super::finding::{Finding, Severity};
 use corral_server::config::text;
 use std::path::Path;
 

@@ -7,6 +7,7 @@
 
 mod acls;
 mod digests;
+mod finding;
 mod java_files;
 mod local_process;
 mod rules;
@@ -22,7 +23,7 @@ use corral_server::cli::client_options::ClientOptions;
 use corral_server::config::text;
 use corral_table::Table;
 use corral_table::printable_json;
-use rules::{Finding, Severity};
+use finding::{Finding, Severity};
 use serde_json::json;
 use server::{ServerView, TIMEOUT};
 use std::io::Write;

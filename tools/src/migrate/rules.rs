@@ -3,6 +3,7 @@
 //! The rules for settings are the server's own ([`corral_server::config`]).
 
 use super::acls::AclScan;
+use super::finding::{Finding, Severity};
 use super::java_files;
 use super::server::ServerView;
 use crate::log::counted;
@@ -10,40 +11,8 @@ use crate::notation::Tally;
 use corral_server::config::keys::{self, KeySupport};
 use corral_server::config::{self, ConfigError, Defaults, Environment, Origin, Setting, old_package};
 use corral_zab::server_spec::ServerSpec;
-use serde::Serialize;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
-    /// Something that clients or servers use does not exist in Corral, or the ensemble is not ready.
-    Blocks,
-    /// Something must be changed before the first member is replaced.
-    Change,
-    /// Good to know.
-    Note,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Finding {
-    pub(super) weight: Severity,
-    /// The servers that it concerns. Empty for the whole ensemble.
-    pub(super) servers: Vec<String>,
-    pub(super) what: String,
-    /// What to do. May be empty.
-    pub(super) action: String,
-}
-
-impl Finding {
-    pub(super) fn new(weight: Severity, what: impl Into<String>, action: impl Into<String>) -> Finding {
-        Finding { weight, servers: Vec::new(), what: what.into(), action: action.into() }
-    }
-
-    pub(super) fn at(self, server: &str) -> Finding {
-        Finding { servers: vec![server.to_owned()], ..self }
-    }
-}
 
 /// The releases with which a live replacement is tested.
 const TESTED: (u32, u32) = (3, 8);

@@ -318,7 +318,7 @@ impl Suspicions {
 
     /// Makes a member leave if a quorum suspects its leader.
     fn depose_if_agreed(&mut self, now: Duration, member: &Situation, membership: &Membership) -> Option<Step> {
-        let leads = member.state == PeerState::Leading && member.serving;
+        let leads = member.state == PeerState::Leading && member.serving && !membership.is_quorum_alone(self.me);
         if self.repeat_at.is_none() || member.state != PeerState::Following && !leads {
             return None;
         }
@@ -329,8 +329,12 @@ impl Suspicions {
         }
 
         let voters = list(membership.voters().filter(|voter| agrees(*voter)), ", ");
-        let why = format!("a quorum suspects the leader or has none: servers {voters}");
-        Some(if leads { Step::Leave(ElectionCause::QuorumLost, why) } else { self.depose(now, member, why) })
+        let step = self.depose(now, member, format!("a quorum suspects the leader or has none: servers {voters}"));
+        // Such a leader probably has the longest log, so it stays a candidate.
+        if leads {
+            self.leaves = None;
+        }
+        Some(step)
     }
 
     fn depose(&mut self, now: Duration, member: &Situation, why: String) -> Step {

@@ -20,8 +20,8 @@ fn failure(run: impl FnOnce() -> Counts) -> Option<String> {
     Some(message.unwrap_or("a panic without a message").to_owned())
 }
 
-/// The first three show only while several cores run at once, so the tests of interleavings find them. The last loses no
-/// write, and only the model checker finds it.
+/// The first three show only while several cores run at once, so the tests of interleavings find them. The last loses
+/// no write, and only the model checker finds it.
 const FOUND_ELSEWHERE: [Mutation; 4] = [
     Mutation::RefusedRequestsAreDropped,
     Mutation::NobodyWaitsForCapacity,
