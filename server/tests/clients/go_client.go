@@ -682,11 +682,13 @@ func protectedCreate(t *test) {
 		c.awaitSession(int32(round + 2))
 		names := children(c, t.root)
 		var network *net.OpError
+		// A write after the cut fails with an OpError, which TLS leaves out.
+		isCut := errors.As(made.err, &network) || errors.Is(made.err, net.ErrClosed)
 		switch {
 		case made.err == nil:
 			equal(names, []string{strings.TrimPrefix(made.path, t.path(""))})
 			must(c.Delete(made.path, -1))
-		case made.err == zk.ErrNoServer || made.err == zk.ErrConnectionClosed || errors.As(made.err, &network):
+		case made.err == zk.ErrNoServer || made.err == zk.ErrConnectionClosed || isCut:
 			// This client looks for its node only once, and only after some errors.
 			if len(names) > 1 {
 				fail("%v after one creation", names)
