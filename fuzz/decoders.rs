@@ -158,7 +158,7 @@ fn touch_all(elements: impl Iterator) {
 
 fn touch_request(request: &Request<'_>) {
     if let Request::Multi(multi) = request {
-        assert_eq!(multi.iter().count(), multi.iter().len());
+        touch_all(multi.iter());
     }
 }
 

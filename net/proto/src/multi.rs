@@ -78,20 +78,18 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
     }
 
     /// Encodes `operations` into `buffer`.
-    pub fn of(operations: &[T], buffer: &'a mut Vec<u8>) -> Batch<'a, T> {
+    pub fn of<'b>(operations: &[T], buffer: &'b mut Vec<u8>) -> Batch<'b, T> {
         buffer.clear();
         for operation in operations {
             append(operation, buffer);
         }
-        Batch::from_encoded(operations.len(), buffer)
+        Batch { count: operations.len(), raw: buffer, operations: PhantomData }
     }
 
     /// The whole body of a request with these operations.
     pub fn encode(operations: &[T]) -> Vec<u8> {
         let mut body = Vec::new();
-        for operation in operations {
-            append(operation, &mut body);
-        }
+        Batch::of(operations, &mut body);
         MultiHeader::DONE.encode(&mut body);
         body
     }

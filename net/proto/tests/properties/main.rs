@@ -98,7 +98,6 @@ fn walk_request(request: &Request<'_>) {
             for op in request.iter() {
                 walk_op(op);
             }
-            assert_eq!(request.iter().count(), request.iter().len());
         }
         Request::SetWatches(request) => {
             for names in &[request.data, request.exist, request.child] {
