@@ -2,7 +2,7 @@
 //! journal during a slow flush, or a terminal after Ctrl-S. A dedicated thread therefore does the writing, fed by a
 //! bounded queue. Lines that do not fit are counted and dropped.
 //!
-//! The audit log has its own queue, so other messages never displace its lines.
+//! Critical lines, which are the audit log and panics, have their own queue, so other messages never displace them.
 //!
 //! If the output is a regular file, the caller writes directly. That does not wait for a reader, and the line is in the
 //! file when the call returns.
@@ -18,7 +18,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Upper bound for the lines that wait, in bytes: ordinary ones, and those of the audit log.
+/// Upper bound for the lines that wait, in bytes: ordinary ones, and critical ones.
 const BYTES_MAX: [usize; 2] = [1 << 20, 16 << 20];
 
 #[derive(Clone)]
@@ -37,7 +37,7 @@ struct Queue {
 
 #[derive(Default)]
 struct State {
-    /// The lines, each with its kind (`is_audit`).
+    /// The lines, each with its kind (`is_critical`).
     lines: VecDeque<(bool, String)>,
     bytes: [usize; 2],
     dropped: [u64; 2],
@@ -66,17 +66,17 @@ impl OutputWriter {
     }
 
     /// Writes a line, now or soon.
-    pub(crate) fn write(&self, is_audit: bool, line: String) {
+    pub(crate) fn write(&self, is_critical: bool, line: String) {
         match &self.queue {
-            Some(queue) => queue.push(is_audit, line),
+            Some(queue) => queue.push(is_critical, line),
             None => _ = self.out.lock().write_all(line.as_bytes()),
         }
     }
 
     /// The number of lines of this kind that were dropped since the last call, if the queue has capacity again.
-    pub(crate) fn take_dropped(&self, is_audit: bool) -> Option<u64> {
+    pub(crate) fn take_dropped(&self, is_critical: bool) -> Option<u64> {
         let mut state = self.queue.as_ref()?.state.lock();
-        let kind = usize::from(is_audit);
+        let kind = usize::from(is_critical);
         let has_capacity = state.bytes[kind] < BYTES_MAX[kind] / 2;
         if !has_capacity || state.dropped[kind] == 0 {
             return None;
@@ -101,16 +101,16 @@ impl OutputWriter {
 }
 
 impl Queue {
-    fn push(&self, is_audit: bool, line: String) {
+    fn push(&self, is_critical: bool, line: String) {
         let mut state = self.state.lock();
-        let kind = usize::from(is_audit);
+        let kind = usize::from(is_critical);
         if state.bytes[kind] + line.len() > BYTES_MAX[kind] {
             state.dropped[kind] += 1;
             return;
         }
 
         state.bytes[kind] += line.len();
-        state.lines.push_back((is_audit, line));
+        state.lines.push_back((is_critical, line));
         self.has_lines.notify_one();
     }
 
@@ -119,8 +119,8 @@ impl Queue {
         let mut state = self.state.lock();
         state.is_writing = false;
         loop {
-            if let Some((is_audit, line)) = state.lines.pop_front() {
-                state.bytes[usize::from(is_audit)] -= line.len();
+            if let Some((is_critical, line)) = state.lines.pop_front() {
+                state.bytes[usize::from(is_critical)] -= line.len();
                 state.is_writing = true;
                 return Some(line);
             }

@@ -143,7 +143,7 @@ impl LearnerTimeouts {
 
     /// Returns true if the epoch cannot be established without voters that have not connected, or have gone silent. The
     /// time for that doubles with each of the failed `attempts`, so that slow disks cannot keep every leader out.
-    pub(super) fn is_deserted(&self, leadership: &Leadership, attempts: u32, now: Duration) -> bool {
+    pub(super) fn has_quorum_timed_out(&self, leadership: &Leadership, attempts: u32, now: Duration) -> bool {
         let is_recent = |at: Duration| now < at + self.step_timeout * (1 << attempts);
         let answers = |link| !leadership.awaits_learner(link) || is_recent(self.links[&link].active_until);
         !is_recent(self.began_at) && leadership.lacks_first_quorum(answers)

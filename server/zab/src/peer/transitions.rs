@@ -350,16 +350,16 @@ impl ZabPeer {
                 && leadership.lacks_first_quorum(|link| leadership.learner(link) != Some(from))
                 && timeouts.is_connect_grace_over(now);
             // A voter marks its votes only if it could elect a leader without the others.
-            let is_deserted = annex.suspicion.is_some()
+            let has_timed_out = annex.suspicion.is_some()
                 && self.options.has_failover()
                 && !is_outsider
-                && timeouts.is_deserted(leadership, self.suspicions.attempts(), now);
-            if is_deserted {
+                && timeouts.has_quorum_timed_out(leadership, self.suspicions.attempts(), now);
+            if has_timed_out {
                 self.suspicions.count_attempt();
             }
-            if has_left || is_deserted {
+            if has_left || has_timed_out {
                 out.push(Action::Transition(Transition::Abandons));
-                let why = format!("no quorum has connected, and server {from} is looking for a leader again");
+                let why = format!("no quorum follows, and server {from} is looking for a leader again");
                 self.start_election(now, ElectionCause::NotEstablished, &why, out);
             }
         }
