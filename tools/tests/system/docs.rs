@@ -44,9 +44,19 @@ fn the_sample_in_the_readme_is_like_a_real_comparison() {
     let run = Command::new(built("corral-bench")).args(arguments.split(' ')).current_dir(dir.path()).output().unwrap();
     let output = String::from_utf8(run.stdout).unwrap();
 
-    // One round decides nothing, so only the tables are alike.
-    let header = |text: &str| shape(text.lines().find(|line| line.starts_with("load ")).expect(text));
-    assert_eq!(header(sample), header(&output));
+    // A pass needs four rounds, so the verdicts differ.
+    assert_eq!(run.status.code(), Some(3), "{output}");
+    assert!(sample.starts_with("PASSED: fast ") && output.starts_with("UNDECIDED: "), "{output}");
+    let line = |text: &str, number| shape(text.lines().nth(number).expect(text)).replace("slow", "fast");
+    assert!(
+        [sample, &output].iter().all(|text| line(text, 1).starts_with("With writes/s, fast has a of ")),
+        "{output}"
+    );
+    assert_eq!(line(sample, 3), line(&output, 3));
+    for row in [sample, &output].iter().flat_map(|text| text.lines().skip(4).take(2)) {
+        let cells = Vec::from_iter(row.split("  ").skip(1).map(str::trim).filter(|cell| !cell.is_empty()));
+        assert!(matches!(cells[0], "fast" | "slow") && cells[2].ends_with('s') && cells[3].ends_with("/s"), "{row}");
+    }
 
     let page = fs::read_to_string(workspace().join("docs/sample-report.html")).unwrap();
     for sentence in sample.lines().take(2) {
