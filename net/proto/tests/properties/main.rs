@@ -80,23 +80,19 @@ fn config(cases: u32) -> Config {
 /// For records that contain no list.
 fn leaf<T>(_: &T) {}
 
-fn walk_op(op: MultiOp<'_>) {
-    if let MultiOp::Create(request)
-    | MultiOp::Create2(request)
-    | MultiOp::CreateContainer(request)
-    | MultiOp::CreateTtl(request, _) = op
-    {
-        walk_acl(&request.acl);
-    }
-}
-
 fn walk_request(request: &Request<'_>) {
     match request {
         Request::Create(request) | Request::Create2(request) => walk_acl(&request.acl),
         Request::SetAcl(request) => walk_acl(&request.acl),
         Request::Multi(request) => {
             for op in request.iter() {
-                walk_op(op);
+                if let MultiOp::Create(request)
+                | MultiOp::Create2(request)
+                | MultiOp::CreateContainer(request)
+                | MultiOp::CreateTtl(request, _) = op
+                {
+                    walk_acl(&request.acl);
+                }
             }
         }
         Request::SetWatches(request) => {
