@@ -30,6 +30,7 @@ impl ZabPeer {
         let waits_since = |since: Option<Duration>| Some((since?, Duration::ZERO));
         let silence = match (&self.role, self.serving) {
             _ if !self.options.has_failover() => None,
+            (Role::Leading(_), true) if self.membership.is_quorum_alone(self.options.me) => None,
             (Role::Following(following), true) if following.port == PeerPort::Quorum => following.liveness.suspicion(),
             (Role::Leading(leading), true) => leading.timeouts.suspicion(&leading.leadership),
             _ if self.serving || !self.can_elect_early() => None,

@@ -318,7 +318,7 @@ impl Suspicions {
 
     /// Makes a member leave if a quorum suspects its leader.
     fn depose_if_agreed(&mut self, now: Duration, member: &Situation, membership: &Membership) -> Option<Step> {
-        let leads = member.state == PeerState::Leading && member.serving && !membership.is_quorum_alone(self.me);
+        let leads = member.state == PeerState::Leading && member.serving;
         if self.repeat_at.is_none() || member.state != PeerState::Following && !leads {
             return None;
         }
@@ -329,10 +329,12 @@ impl Suspicions {
         }
 
         let voters = list(membership.voters().filter(|voter| agrees(*voter)), ", ");
-        let step = self.depose(now, member, format!("a quorum suspects the leader or has none: servers {voters}"));
+        let why = format!("a quorum suspects the leader or has none: servers {voters}");
+        let step = self.depose(now, member, why.clone());
         // Such a leader probably has the longest log, so it stays a candidate.
         if leads {
             self.leaves = None;
+            return Some(Step::Leave(ElectionCause::QuorumLost, why));
         }
         Some(step)
     }

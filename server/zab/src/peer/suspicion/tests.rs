@@ -285,7 +285,7 @@ fn a_new_leader_whose_follower_freezes_at_any_step_serves_with_a_restarted_membe
         let [second, third] = rig.leaders([2, 3]);
         assert!(second > 0 && second == third, "no leader after {steps} steps");
         if is_last {
-            break;
+            return assert_eq!(rig.elections.iter().find(|(id, _)| *id == 2), Some(&(2, ElectionCause::QuorumLost)));
         }
     }
 }
@@ -300,11 +300,13 @@ fn a_follower_that_alone_has_lost_its_link_learns_that_the_leader_stays() {
 
 #[test]
 fn members_that_were_all_paused_keep_their_leader() {
-    let mut rig = Rig::of_three();
-    rig.run(ms(3000), |_, _| true);
-    rig.run(ms(300), isolates(3));
-    rig.run(TICK, |_, _| false);
-    assert_eq!(rig.elections, []);
+    for mut rig in [Rig::of_three(), Rig::new(&[3], &[4], |_| {})] {
+        rig.cluster.take(Step::Tick(ServerId(3)), &mut Run::default());
+        rig.run(ms(3000), |_, _| true);
+        rig.run(ms(300), isolates(3));
+        rig.run(TICK, |_, _| false);
+        assert_eq!(rig.elections, []);
+    }
 }
 
 #[test]
