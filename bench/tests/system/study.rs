@@ -2,6 +2,7 @@
 
 use corral_testkit::bench::{bench, outcome};
 use corral_testkit::disks::list;
+use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::{external, succeed, temp_dir};
 use std::fs::{self, File};
 
@@ -9,6 +10,7 @@ const GUIDE: &str = include_str!("../../../docs/benchmarking.md");
 
 #[test]
 fn one_drive_is_compared_with_itself() {
+    isolate_mounts();
     let dir = temp_dir();
     let image = dir.path().join("drive");
     File::create(&image).unwrap().set_len(3 << 30).unwrap();
@@ -35,6 +37,7 @@ fn one_drive_is_compared_with_itself() {
 
 #[test]
 fn a_teardown_that_leaves_its_mount_ends_the_run() {
+    isolate_mounts();
     let dir = temp_dir();
     let matrix =
         "configuration = [{ name = 'a', dir = 'm', setup = 'mkdir m; mount -t tmpfs a m', teardown = 'true' }]";
