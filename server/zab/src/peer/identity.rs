@@ -249,7 +249,7 @@ impl ZabPeer {
         let Role::Following(following) = &mut self.role else { return };
         following.exchange.has_leaders_history = true;
         let lineage = following.exchange.leaders_lineage.clone();
-        let keeps_id = following.keeps_cluster_id();
+        let keeps_id = following.keeps_cluster_id(self.membership.is_voter(self.options.me));
         let is_unrecorded = following.port == PeerPort::Quorum && !following.exchange.is_mutual;
 
         if following.exchange.is_rejected {
@@ -332,7 +332,7 @@ impl ZabPeer {
                     following.exchange.leaders_lineage.clone_from(&leaders.lineage);
                 }
 
-                let keeps_id = following.keeps_cluster_id();
+                let keeps_id = following.keeps_cluster_id(self.membership.is_voter(self.options.me));
                 let has_leaders_history = following.exchange.has_leaders_history;
                 let is_empty = self.epochs.last == Zxid::ZERO;
                 self.change_credentials(out, |own| match notice {

@@ -7,6 +7,13 @@ fn cluster_id(cluster: &Cluster, host: i64) -> Option<ClusterId> {
     cluster.members[&ServerId(host)].disk.credentials.as_ref()?.cluster_id()
 }
 
+fn forget_cluster_id(cluster: &mut Cluster, hosts: &[i64]) {
+    for id in hosts {
+        let credentials = cluster.member(ServerId(*id)).disk.credentials.as_mut().unwrap();
+        *credentials = Credentials::new(40 + *id as u64, Some(&credentials.stored()));
+    }
+}
+
 /// Stopped voters with one write. The host [`RESTORED`] has a volume of another ensemble, with a later epoch.
 fn with_a_foreign_volume() -> Cluster {
     let other = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
@@ -16,8 +23,7 @@ fn with_a_foreign_volume() -> Cluster {
         disk.accepted = 7;
         disk.current = 7;
     }
-    start(other, &[1, 2, 3]);
-    assert_eq!(serving(other), 3);
+    start_serving(other, &[1, 2, 3]);
     crash(other, &[1, 2, 3]);
 
     let mut cluster = after_a_write(&[1, 2, 3], &[]);
@@ -43,8 +49,7 @@ fn a_leader_refuses_a_later_history_and_keeps_its_roster() {
             Some(credentials) if has_credentials => credentials.lineage.cluster_id = None,
             credentials => *credentials = None,
         }
-        start(cluster, &[2, 3]);
-        assert_eq!(serving(cluster), 2);
+        start_serving(cluster, &[2, 3]);
         let disks = |cluster: &Cluster| [2, 3].map(|id| cluster.members[&ServerId(id)].disk.clone());
         let before = disks(cluster);
 
@@ -64,8 +69,7 @@ fn a_member_that_has_only_promised_a_later_epoch_rejoins() {
         if !has_credentials {
             disk.credentials = None;
         }
-        start(cluster, &[2, 3]);
-        assert_eq!(serving(cluster), 2);
+        start_serving(cluster, &[2, 3]);
 
         start(cluster, &[1]);
         assert_eq!(serving(cluster), 3);
@@ -78,8 +82,7 @@ fn a_cluster_id_needs_all_voters_and_survives_with_the_history_of_one() {
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
     cluster.identify(ServerId(2));
     cluster.identify(ServerId(3));
-    start(cluster, &[1, 2, 3]);
-    assert_eq!(serving(cluster), 3);
+    start_serving(cluster, &[1, 2, 3]);
     assert_eq!(cluster_id(cluster, 3), None, "server 1 cannot store it");
 
     crash(cluster, &[1]);
@@ -92,12 +95,8 @@ fn a_cluster_id_needs_all_voters_and_survives_with_the_history_of_one() {
     take(cluster, Step::Propose(ServerId(3)));
     serving(cluster);
     crash(cluster, &[1, 2, 3]);
-    for id in [2, 3] {
-        let credentials = cluster.member(ServerId(id)).disk.credentials.as_mut().unwrap();
-        *credentials = Credentials::new(40 + id as u64, Some(&credentials.stored()));
-    }
-    start(cluster, &[2, 3]);
-    assert_eq!(serving(cluster), 2);
+    forget_cluster_id(cluster, &[2, 3]);
+    start_serving(cluster, &[2, 3]);
     start(cluster, &[1]);
     assert_eq!(serving(cluster), 3);
     assert_eq!([1, 2, 3].map(|id| cluster_id(cluster, id)), [Some(confirmed); 3]);
@@ -123,21 +122,29 @@ fn a_foreign_roster_without_a_cluster_id_displaces_nobody() {
 }
 
 #[test]
-fn an_observer_takes_the_new_cluster_id_of_its_voters() {
-    let cluster = &mut with_an_observer(true);
-    let old = cluster_id(cluster, 4);
-    crash(cluster, &[1, 2, 3]);
-    for id in 1..=3 {
-        let credentials = cluster.member(ServerId(id)).disk.credentials.as_mut().unwrap();
-        *credentials = Credentials::new(40 + id as u64, Some(&credentials.stored()));
-    }
+fn an_observer_or_a_removed_server_takes_the_new_cluster_id_of_the_voters() {
+    let options =
+        PeerOptions { reconfig: Some(RECONFIG), has_observer_masters: true, ..PeerOptions::new(ServerId(0), TICK) };
+    for (observers, spares) in [(&[4][..], &[][..]), (&[], &[4])] {
+        let cluster = &mut identified(&[1, 2, 3], observers, spares, options);
+        start_serving(cluster, &[1, 2, 3, 4]);
+        // The write lets server 4 rejoin without a snapshot, which would replace its id.
+        take(cluster, Step::Propose(ServerId(3)));
+        assert_eq!(serving(cluster), 4);
+        let old = cluster_id(cluster, 4);
+        crash(cluster, &[1, 2, 3]);
+        forget_cluster_id(cluster, &[1, 2, 3]);
 
-    start(cluster, &[2, 3]);
-    assert_eq!(serving(cluster), 3);
-    start(cluster, &[1]);
-    assert_eq!(serving(cluster), 4);
-    assert_ne!(cluster_id(cluster, 4), old);
-    assert_eq!(cluster_id(cluster, 4), cluster_id(cluster, 3));
+        start(cluster, &[2, 3]);
+        assert_eq!(serving(cluster), 3);
+        crash(cluster, &[4]);
+        start(cluster, &[1]);
+        assert_eq!(serving(cluster), 3);
+        start(cluster, &[4]);
+        assert_eq!(serving(cluster), 4, "observers: {observers:?}");
+        assert_ne!(cluster_id(cluster, 4), old);
+        assert_eq!(cluster_id(cluster, 4), cluster_id(cluster, 3));
+    }
 }
 
 /// Regression: it joined them before they had a cluster id, and its history was replaced.
@@ -192,6 +199,5 @@ fn the_roster_of_a_smaller_ensemble_displaces_nobody() {
     foreign.lineage = Default::default();
     cluster.member(ServerId(RESTORED)).disk.credentials = Some(foreign);
 
-    start(cluster, &[RESTORED, 2, 3, 5]);
-    assert_eq!(serving(cluster), 4);
+    start_serving(cluster, &[RESTORED, 2, 3, 5]);
 }

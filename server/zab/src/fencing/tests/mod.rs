@@ -68,6 +68,13 @@ fn serving(cluster: &mut Cluster) -> usize {
     cluster.peers().filter(|(_, peer)| peer.serves()).count()
 }
 
+/// Starts these servers while no other one serves, and checks that all of them come to serve.
+#[track_caller]
+fn start_serving(cluster: &mut Cluster, ids: &[i64]) {
+    start(cluster, ids);
+    assert_eq!(serving(cluster), ids.len());
+}
+
 /// Returns true if a learner begins its synchronization with this step.
 fn is_history(cluster: &Cluster, step: Step) -> bool {
     let Step::Deliver(link, end) = step else { return false };
@@ -78,8 +85,7 @@ fn is_history(cluster: &Cluster, step: Step) -> bool {
 fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
     let all = [current, behind].concat();
     let mut cluster = identified(&all, &[], &[], PeerOptions::new(ServerId(0), TICK));
-    start(&mut cluster, &all);
-    assert_eq!(serving(&mut cluster), all.len());
+    start_serving(&mut cluster, &all);
     cluster.duplicate(ServerId(1), ServerId(RESTORED));
     crash(&mut cluster, behind);
     take(&mut cluster, Step::Propose(ServerId(all.len() as i64)));
@@ -116,8 +122,7 @@ fn a_server_that_has_lost_writes_does_not_witness_a_reassignment() {
 /// Three stopped voters. [`RESTORED`] has replaced server 1, and has then committed a second write with server 3 only.
 fn after_a_replacement_and_a_write() -> Cluster {
     let mut cluster = after_a_write(&[1, 3], &[2]);
-    start(&mut cluster, &[3, 2, RESTORED]);
-    assert_eq!(serving(&mut cluster), 3);
+    start_serving(&mut cluster, &[3, 2, RESTORED]);
     crash(&mut cluster, &[2]);
     take(&mut cluster, Step::Propose(ServerId(3)));
     assert_eq!((serving(&mut cluster), cluster.committed.len()), (2, 2));
@@ -140,8 +145,7 @@ fn two_restored_members_join_after_an_interrupted_synchronization() {
     start(cluster, &[3, 8, RESTORED]);
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[3, 8, RESTORED]);
-    start(cluster, &[3, 8, RESTORED]);
-    assert_eq!(serving(cluster), 3);
+    start_serving(cluster, &[3, 8, RESTORED]);
 }
 
 #[test]
@@ -176,8 +180,7 @@ fn after_an_interrupted_reassignment(voters: i64, originals: &[i64], restored: &
         );
     }
     let quorum = [originals, others].concat();
-    start(&mut cluster, &quorum);
-    assert_eq!(serving(&mut cluster), quorum.len());
+    start_serving(&mut cluster, &quorum);
     let (leader, _) = cluster.peers().find(|(_, peer)| peer.accepts_proposals()).unwrap();
     take(&mut cluster, Step::Propose(leader));
     assert_eq!((serving(&mut cluster), cluster.committed.len()), (quorum.len(), 2));
@@ -247,8 +250,7 @@ fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
 fn a_leader_that_is_cut_off_confirms_no_observer() {
     for first in [&[1, 2, 3, 4][..], &[1, 2, 3]] {
         let cluster = &mut identified(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
-        start(cluster, first);
-        assert_eq!(serving(cluster), first.len());
+        start_serving(cluster, first);
         crash(cluster, &first[3..]);
         cluster.duplicate(ServerId(4), ServerId(RESTORED));
         start(cluster, &[RESTORED]);
@@ -267,8 +269,7 @@ fn a_leader_that_is_cut_off_confirms_no_observer() {
 #[test]
 fn a_joining_voter_that_is_silent_does_not_keep_its_leader_in_office() {
     let cluster = &mut after_a_write(&[1, 3], &[2]);
-    start(cluster, &[1, 3]);
-    assert_eq!(serving(cluster), 2);
+    start_serving(cluster, &[1, 3]);
     start(cluster, &[2]);
     cluster.stabilize(TICK, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[1]);
@@ -284,8 +285,7 @@ fn a_replacement_that_stalls_finishes_its_synchronization_after_the_other_follow
     for host in [EMPTY, RESTORED] {
         let cluster = &mut after_a_write(&[1, 2, 3], &[]);
         add_empty(cluster, 3, 1);
-        start(cluster, &[2, 3]);
-        assert_eq!(serving(cluster), 2);
+        start_serving(cluster, &[2, 3]);
         start(cluster, &[host]);
         cluster.stabilize(TICK, |cluster, step| !is_history(cluster, step), take);
         crash(cluster, &[2]);
@@ -322,8 +322,7 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
 fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
     let options = PeerOptions { reconfig: Some(RECONFIG), ..PeerOptions::new(ServerId(0), TICK) };
     let mut cluster = identified(&[1, 2, 3], &[], &[], options);
-    start(&mut cluster, &[1, 2, 3]);
-    assert_eq!(serving(&mut cluster), 3);
+    start_serving(&mut cluster, &[1, 2, 3]);
     cluster.duplicate(ServerId(sole), ServerId(RESTORED));
     cluster.member(ServerId(RESTORED)).disk = cluster.members[&ServerId(sole)].disk.clone();
     let observers = Vec::from_iter((1..=3).filter(|id| *id != sole));
@@ -378,8 +377,7 @@ fn an_id_is_not_reassigned_while_its_holder_may_have_become_the_only_voter() {
 fn with_an_observer(has_observer_masters: bool) -> Cluster {
     let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
     let mut cluster = identified(&[1, 2, 3], &[4], &[], options);
-    start(&mut cluster, &[1, 2, 3, 4]);
-    assert_eq!(serving(&mut cluster), 4);
+    start_serving(&mut cluster, &[1, 2, 3, 4]);
     cluster
 }
 
@@ -412,16 +410,14 @@ fn the_survivors_of_a_lost_quorum_serve_after_an_edit() {
     let cluster = &mut with_an_observer(false);
     crash(cluster, &[1, 2, 3, 4]);
     edit(cluster, &configuration(&[3, 4], &[]));
-    start(cluster, &[3, 4]);
-    assert_eq!(serving(cluster), 2);
+    start_serving(cluster, &[3, 4]);
 }
 
 /// Regression: server 2 was counted, lost its link, and elected a second leader with server 1.
 #[test]
 fn a_former_voter_counts_only_when_it_has_stored_the_edit() {
     let cluster = &mut identified(&[1, 2, 3], &[4, 5], &[], PeerOptions::new(ServerId(0), TICK));
-    start(cluster, &[1, 2, 3, 4, 5]);
-    assert_eq!(serving(cluster), 5);
+    start_serving(cluster, &[1, 2, 3, 4, 5]);
     crash(cluster, &[1, 2, 3, 4, 5]);
     edit(cluster, &configuration(&[1, 2, 3, 4, 5], &[]));
     start(cluster, &[2, 3, 4, 5]);
@@ -478,8 +474,7 @@ fn a_rolling_edit_replaces_a_dead_member_without_waiting_for_a_timeout() {
     for [first, second] in [[2, 3], [3, 2]] {
         let options = PeerOptions { init_limit: 100, connect_limit: 100, ..PeerOptions::new(ServerId(0), TICK) };
         let cluster = &mut identified(&[1, 2, 3], &[], &[4], options);
-        start(cluster, &[1, 2, 3]);
-        assert_eq!(serving(cluster), 3);
+        start_serving(cluster, &[1, 2, 3]);
         crash(cluster, &[1]);
         restart_with(cluster, 4, &[2, 3, 4]);
 
