@@ -6,7 +6,7 @@ use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::raw::{RawClient, payload};
-use corral_testkit::{WAIT_MAX, connect, create, eventually, get, metric, set};
+use corral_testkit::{WAIT_MAX, connect, create, get, metric, set, wait_until};
 use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ const VALUE: usize = 1_000_000;
 
 /// Three members, of which the last leads, and which wait for a paused one as long as a test takes.
 fn ensemble_with_long_timeouts() -> Ensemble {
-    let ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "syncLimit=1000");
+    let ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "syncLimit=1000\nfailover.suspicionTimeoutMs=0");
     create(&mut connect(&[ensemble.address(3)]), "/large", b"").unwrap();
     ensemble
 }
@@ -23,12 +23,11 @@ fn client(address: SocketAddr) -> BlockingClient {
     BlockingClient::connect(address, Session::new(2 * WAIT_MAX), WAIT_MAX).expect("the member takes a session")
 }
 
-fn await_full_window(address: SocketAddr) {
-    let window = Bounds::PRODUCTION.window() as f64;
-    let bytes = eventually("the window is full", || {
-        Some(metric(address, "zk_write_window_bytes")).filter(|bytes| *bytes >= window)
-    });
-    assert!(bytes < window + 1.1 * VALUE as f64, "{bytes} bytes are in flight");
+/// The links to paused members fill before the write window does.
+fn await_backpressure(address: SocketAddr) {
+    wait_until("writes wait for admission", || metric(address, "zk_write_admission_bytes") >= VALUE as f64);
+    let bytes = metric(address, "zk_write_window_bytes") as usize;
+    assert!((VALUE..Bounds::PRODUCTION.window() + VALUE * 11 / 10).contains(&bytes), "{bytes} bytes are in flight");
 }
 
 /// Regression: a follower cut its own link when 128 MiB waited for it, and a leader dropped both followers.
@@ -40,7 +39,7 @@ fn a_burst_of_large_writes_waits_and_closes_no_link() {
     for (target, paused) in [(1, &[3][..]), (3, &[1, 2])] {
         let clients: Vec<_> =
             (0..(Bounds::PRODUCTION.learner >> 20) + 20).map(|_| client(ensemble.address(target))).collect();
-        for id in paused.iter() {
+        for id in paused {
             ensemble.pause(*id);
         }
         std::thread::scope(|scope| {
@@ -48,8 +47,8 @@ fn a_burst_of_large_writes_waits_and_closes_no_link() {
             for mut client in clients {
                 scope.spawn(move || set(&mut client, "/large", value).expect("the write is answered"));
             }
-            await_full_window(ensemble.address(target));
-            for id in paused.iter() {
+            await_backpressure(ensemble.address(target));
+            for id in paused {
                 ensemble.resume(*id);
             }
         });
@@ -83,7 +82,7 @@ fn the_writes_of_closed_connections_do_not_use_up_the_memory() {
         assert_eq!(closed.kind(), ErrorKind::UnexpectedEof);
     }
 
-    await_full_window(leader);
+    await_backpressure(leader);
     assert_eq!(get(&mut reader, "/large"), Some(Vec::new()), "reads go on");
     let high = ensemble.high_water_mib(3);
     assert!(high < 90, "{high} MiB after 200 abandoned writes of 1 MB");
