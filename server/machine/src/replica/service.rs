@@ -28,6 +28,7 @@ use crate::clients::delivery::Delivery;
 use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::options::HoldOptions;
 use crate::requests::session::{ConnId, Renewal, Sessions};
+use crate::requests::session_mark::{is_marked, with_mark};
 use corral_engine::Tree;
 use corral_engine::mutation::{self, Mutation};
 use corral_engine::tree::Generation;
@@ -223,13 +224,14 @@ impl LocalClients {
         let mut lost: Vec<(ConnId, SessionId, ReleaseReason)> = Vec::new();
         for (session, attachment) in self.attachments.iter_mut() {
             let has_moved = attachment.has_moved && !mutation::is_on(Mutation::MovedSessionsAreResumed);
+            let negotiated_ms = attachment.client.timeout_ms;
             let reason = match tree.sessions().get(&session) {
                 None | Some(&CLOSING_TIMEOUT_MS) => ReleaseReason::SessionEnded,
                 // Its worker has closed the connection, and its client may have given up its writes long ago.
-                Some(_) if limits.end_for(attachment.client.timeout_ms) <= now => ReleaseReason::Timeout,
+                Some(_) if limits.end_for(negotiated_ms) <= now => ReleaseReason::Timeout,
                 Some(_) if has_moved => ReleaseReason::SessionMoved,
-                // A ZooKeeper leader does not log a timeout that was negotiated at a resumption.
-                Some(timeout_ms) if *timeout_ms < attachment.client.timeout_ms => ReleaseReason::Incompatible,
+                // A ZooKeeper leader does not log a timeout from a resumption. A missing mark is requested again.
+                Some(&ms) if with_mark(ms, is_marked(negotiated_ms)) < negotiated_ms => ReleaseReason::Incompatible,
                 Some(_) => continue,
             };
             lost.push((attachment.client.conn, session, reason));

@@ -69,8 +69,9 @@ fn failed_write(cxid: Xid) -> Vec<u8> {
 }
 
 #[test]
-fn a_write_that_the_history_lacks_is_sent_again() {
+fn a_write_that_the_history_lacks_is_sent_again_even_if_the_mark_of_its_session_is_lost() {
     let (mut member, number) = holding(Duration::ZERO);
+    member.replica.clients.attachments.mark(SESSION);
     join(&mut member, 3, &[], new_leader(3));
     assert_eq!(forwarded(&mut member), [number]);
     assert_eq!(delivered(&mut member), ["resume"]);
