@@ -118,9 +118,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.peers.is_some() && self.replica.has_actions()
     }
 
-    /// Sheds writes of the links that are not read, if they have been congested for a tick.
+    /// Sheds writes of links that have been congested for a tick. Only a leader needs the acknowledgements behind them.
     pub(in crate::event_loop) fn shed_forwarded_writes(&mut self, now: Now) {
-        if let Some(peers) = &mut self.peers {
+        if let (true, Some(peers)) = (self.leads(), &mut self.peers) {
             peers.links.shed(self.options.tick, now.uptime);
         }
     }
@@ -277,7 +277,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// requests, nor another one, because ZooKeeper's observer masters need the replies in order.
     fn must_wait(&mut self, link: LinkId, message: &Message) -> bool {
         match message.kind {
-            PacketKind::Request => self.leads() && !self.admission.is_clear(&self.replica, &self.log().group),
+            PacketKind::Request => !self.admission.is_clear(&self.replica, &self.log().group),
             PacketKind::Revalidate => self.peers().links.delays_revalidation(link, session_of(message)),
             _ => false,
         }

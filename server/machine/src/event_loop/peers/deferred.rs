@@ -1,4 +1,4 @@
-//! The requests that one learner has forwarded and that wait on its leader for admission.
+//! The requests that one learner has forwarded and that wait on its leader or observer master for admission.
 //!
 //! A write that is *shed* keeps its place, but only its session and its number. When it is admitted, it fails with
 //! `ThrottledOp`.

@@ -1,7 +1,7 @@
 //! Combines the flow control of all links ([`super::super::flow`]) into receipts, and into a bound on admissions.
 //!
-//! **Invariant**: bytes count as passed on only when they no longer wait for admission, or on the next link of an
-//! observer master. So the bound in time holds from the first member to the last.
+//! **Invariant**: bytes count as passed on only when they no longer wait for admission, or on the link to an observer.
+//! So the bound in time holds from the first member to the last.
 
 use super::super::flow::{FlowLimits, Load};
 use super::Links;
@@ -41,20 +41,17 @@ impl<S: Read + Write> Links<S> {
         is_slow: bool,
         now: Duration,
     ) {
-        // The link to the leader also carries the writes of other clients, so only what exceeds its window counts.
-        let (mut upstream, mut downstream) = (0, 0);
+        let mut downstream = 0;
         for (id, link) in &mut self.links {
             link.load = link.flow.load(link.outbound.queued + replica.bytes_owed_to(*id) as u64, limits, now);
-            let Some(Load { in_flight, window, is_protected, .. }) = link.load else { continue };
-            if !link.is_accepted {
-                upstream = in_flight.saturating_sub(window);
-            } else if is_protected && !mutation::is_on(Mutation::MastersIgnoreTheirObservers) {
+            let Some(Load { in_flight, is_protected, .. }) = link.load else { continue };
+            if link.is_accepted && is_protected && !mutation::is_on(Mutation::MastersIgnoreTheirObservers) {
                 downstream = in_flight.max(downstream);
             }
         }
 
         for (id, link) in &mut self.links {
-            let pending = link.deferred.bytes.charged() as u64 + if link.is_accepted { upstream } else { downstream };
+            let pending = link.deferred.bytes.charged() as u64 + if link.is_accepted { 0 } else { downstream };
             if let Some(receipt) = link.flow.review(pending, is_slow, limits) {
                 link.outbound.packet(receipt.attach(Message::NOTICE));
                 self.dirty.push(*id);
