@@ -253,7 +253,6 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             driver.admit(now);
         }
         driver.order_resumptions(now);
-        // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
         driver.shed_forwarded_writes(now);
 
         // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system

@@ -18,7 +18,8 @@ use std::time::Duration;
 #[derive(Default)]
 pub(super) struct Traffic {
     next_sample_at: Duration,
-    carried: u64,
+    /// The last three samples, oldest first. An observer gets only commits, so one period may pass without any.
+    carried: [u64; 3],
     /// How many samples in a row have found that writes wait for the links.
     congested: u32,
     last_turn: Duration,
@@ -72,8 +73,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             return Ok(());
         }
         traffic.next_sample_at = now + limits.period;
-        let before = std::mem::replace(&mut traffic.carried, links.carried());
-        let are_busy = traffic.carried.saturating_sub(before) >= limits.step;
+        traffic.carried = [traffic.carried[1], traffic.carried[2], links.carried()];
+        let are_busy = traffic.carried[2].saturating_sub(traffic.carried[0]) >= limits.step;
         self.exchange.set_busy_links(are_busy);
         self.replica.set_busy_links(are_busy);
 
