@@ -53,8 +53,7 @@ fn a_leader_refuses_a_later_history_and_keeps_its_roster() {
         let disks = |cluster: &Cluster| [2, 3].map(|id| cluster.members[&ServerId(id)].disk.clone());
         let before = disks(cluster);
 
-        start(cluster, &[RESTORED]);
-        assert_eq!(serving(cluster), 2);
+        assert_eq!(serving_with(cluster, &[RESTORED]), 2);
         assert_eq!(disks(cluster), before);
         assert!(cluster.peer(ServerId(3)).unwrap().foreign_servers() > 0);
     }
@@ -71,8 +70,7 @@ fn a_member_that_has_only_promised_a_later_epoch_rejoins() {
         }
         start_serving(cluster, &[2, 3]);
 
-        start(cluster, &[1]);
-        assert_eq!(serving(cluster), 3);
+        assert_eq!(serving_with(cluster, &[1]), 3);
         assert!(cluster.peers().all(|(_, peer)| peer.foreign_servers() == 0));
     }
 }
@@ -87,8 +85,7 @@ fn a_cluster_id_needs_all_voters_and_survives_with_the_history_of_one() {
 
     crash(cluster, &[1]);
     cluster.identify(ServerId(1));
-    start(cluster, &[1]);
-    assert_eq!(serving(cluster), 3);
+    assert_eq!(serving_with(cluster, &[1]), 3);
     let confirmed = cluster_id(cluster, 1).expect("all voters have stored it");
 
     // Two members forget it in a downgrade, and return first. The write lets server 1 rejoin without a snapshot.
@@ -97,8 +94,7 @@ fn a_cluster_id_needs_all_voters_and_survives_with_the_history_of_one() {
     crash(cluster, &[1, 2, 3]);
     forget_cluster_id(cluster, &[2, 3]);
     start_serving(cluster, &[2, 3]);
-    start(cluster, &[1]);
-    assert_eq!(serving(cluster), 3);
+    assert_eq!(serving_with(cluster, &[1]), 3);
     assert_eq!([1, 2, 3].map(|id| cluster_id(cluster, id)), [Some(confirmed); 3]);
 }
 
@@ -112,8 +108,11 @@ fn a_foreign_roster_without_a_cluster_id_displaces_nobody() {
             cluster.member(ServerId(id)).disk.accepted = own_epoch;
         }
 
-        start(cluster, &[2, 3, RESTORED]);
-        assert_eq!(serving(cluster), expected, "an older history is replaced, and a later one is refused");
+        assert_eq!(
+            serving_with(cluster, &[2, 3, RESTORED]),
+            expected,
+            "an older history is replaced, and a later one is refused"
+        );
         for id in [2, 3].map(ServerId) {
             let credentials = cluster.peer(id).unwrap().credentials().unwrap();
             assert!(credentials.roster.is_holder(id, credentials.incarnation));
@@ -135,13 +134,10 @@ fn an_observer_or_a_removed_server_takes_the_new_cluster_id_of_the_voters() {
         crash(cluster, &[1, 2, 3]);
         forget_cluster_id(cluster, &[1, 2, 3]);
 
-        start(cluster, &[2, 3]);
-        assert_eq!(serving(cluster), 3);
+        assert_eq!(serving_with(cluster, &[2, 3]), 3);
         crash(cluster, &[4]);
-        start(cluster, &[1]);
-        assert_eq!(serving(cluster), 3);
-        start(cluster, &[4]);
-        assert_eq!(serving(cluster), 4, "observers: {observers:?}");
+        assert_eq!(serving_with(cluster, &[1]), 3);
+        assert_eq!(serving_with(cluster, &[4]), 4, "observers: {observers:?}");
         assert_ne!(cluster_id(cluster, 4), old);
         assert_eq!(cluster_id(cluster, 4), cluster_id(cluster, 3));
     }

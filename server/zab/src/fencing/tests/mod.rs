@@ -68,11 +68,16 @@ fn serving(cluster: &mut Cluster) -> usize {
     cluster.peers().filter(|(_, peer)| peer.serves()).count()
 }
 
+/// Starts these servers, and returns the number of members that then serve.
+fn serving_with(cluster: &mut Cluster, ids: &[i64]) -> usize {
+    start(cluster, ids);
+    serving(cluster)
+}
+
 /// Starts these servers while no other one serves, and checks that all of them come to serve.
 #[track_caller]
 fn start_serving(cluster: &mut Cluster, ids: &[i64]) {
-    start(cluster, ids);
-    assert_eq!(serving(cluster), ids.len());
+    assert_eq!(serving_with(cluster, ids), ids.len());
 }
 
 /// Returns true if a learner begins its synchronization with this step.
@@ -103,20 +108,16 @@ fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
     crash(cluster, &[3, 2, RESTORED]);
     assert!(is_holder(cluster));
     assert_eq!([2, RESTORED].map(|id| cluster.members[&ServerId(id)].disk.log.len()), [0, 0]);
-    start(cluster, &[2, RESTORED]);
-    assert_eq!(serving(cluster), 0);
-    start(cluster, &[3]);
-    assert_eq!(serving(cluster), 3);
+    assert_eq!(serving_with(cluster, &[2, RESTORED]), 0);
+    assert_eq!(serving_with(cluster, &[3]), 3);
 }
 
 #[test]
 fn a_server_that_has_lost_writes_does_not_witness_a_reassignment() {
     let cluster = &mut after_a_write(&[1, 4, 5], &[2, 3]);
     add_copy(cluster, 2, 8, 4);
-    start(cluster, &[2, 3, 8, RESTORED]);
-    assert_eq!(serving(cluster), 0);
-    start(cluster, &[5]);
-    assert_eq!(serving(cluster), 5);
+    assert_eq!(serving_with(cluster, &[2, 3, 8, RESTORED]), 0);
+    assert_eq!(serving_with(cluster, &[5]), 5);
 }
 
 /// Three stopped voters. [`RESTORED`] has replaced server 1, and has then committed a second write with server 3 only.
@@ -134,8 +135,7 @@ fn after_a_replacement_and_a_write() -> Cluster {
 fn a_replaced_host_does_not_stand_for_its_successor_when_all_ids_are_connected() {
     let cluster = &mut after_a_replacement_and_a_write();
     add_copy(cluster, 2, 8, 3);
-    start(cluster, &[1, 2, 8]);
-    assert_eq!(serving(cluster), 0);
+    assert_eq!(serving_with(cluster, &[1, 2, 8]), 0);
 }
 
 #[test]
@@ -161,8 +161,7 @@ fn a_replaced_host_that_has_its_id_back_does_not_stand_for_writes_that_it_never_
     crash(cluster, &[3, 2, 1]);
     assert!(is_holder(cluster));
     add_copy(cluster, 2, 8, 3);
-    start(cluster, &[1, 2, 8]);
-    assert_eq!(serving(cluster), 0);
+    assert_eq!(serving_with(cluster, &[1, 2, 8]), 0);
 }
 
 /// Stopped voters. `restored` hosts have taken the history of the ids in `originals` and were appointed, but only the
@@ -195,19 +194,15 @@ fn a_new_holder_needs_the_writes_up_to_its_confirmation() {
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[2, 3, RESTORED]);
     assert!(stored_credentials(cluster, RESTORED).was_holder);
-    start(cluster, &[3, RESTORED]);
-    assert_eq!(serving(cluster), 0);
-    start(cluster, &[2]);
-    assert_eq!(serving(cluster), 3);
+    assert_eq!(serving_with(cluster, &[3, RESTORED]), 0);
+    assert_eq!(serving_with(cluster, &[2]), 3);
 }
 
 #[test]
 fn appointed_servers_do_not_witness_for_each_other() {
     let cluster = &mut after_an_interrupted_reassignment(5, &[1, 2], &[RESTORED, 8], &[3]);
-    start(cluster, &[4, 5, 8, RESTORED]);
-    assert_eq!(serving(cluster), 0);
-    start(cluster, &[3]);
-    assert_eq!(serving(cluster), 5);
+    assert_eq!(serving_with(cluster, &[4, 5, 8, RESTORED]), 0);
+    assert_eq!(serving_with(cluster, &[3]), 5);
 }
 
 /// Otherwise the old hosts would form a quorum with server 3.
@@ -241,8 +236,7 @@ fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[RESTORED, 2, EMPTY]);
     assert!(stored_credentials(cluster, EMPTY).was_holder);
-    start(cluster, &[1, 2, EMPTY]);
-    assert_eq!(serving(cluster), 0);
+    assert_eq!(serving_with(cluster, &[1, 2, EMPTY]), 0);
 }
 
 /// The other side may promote the old observer.
@@ -305,8 +299,7 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
         let cluster = &mut identified(&all, &[], &[], PeerOptions { init_limit: 20, ..options });
         cluster.duplicate(ServerId(1), ServerId(EMPTY));
         cluster.identify(ServerId(EMPTY));
-        start(cluster, &all);
-        assert_eq!(serving(cluster), 5);
+        assert_eq!(serving_with(cluster, &all), 5);
         crash(cluster, &[1]);
         start(cluster, &[EMPTY]);
         cluster.stabilize(TICK * 2, |cluster, step| !is_history(cluster, step), take);
@@ -348,11 +341,9 @@ fn a_clone_does_not_become_the_only_voter() {
             cluster.duplicate(ServerId(1), ServerId(RESTORED));
             cluster.member(ServerId(RESTORED)).disk.membership = configured;
         }
-        start(cluster, &[RESTORED]);
-        assert_eq!(serving(cluster), 0);
+        assert_eq!(serving_with(cluster, &[RESTORED]), 0);
         crash(cluster, &[RESTORED]);
-        start(cluster, &[1]);
-        assert_eq!(serving(cluster), 3);
+        assert_eq!(serving_with(cluster, &[1]), 3);
     }
 }
 
@@ -366,11 +357,9 @@ fn an_id_is_not_reassigned_while_its_holder_may_have_become_the_only_voter() {
     assert_eq!((serving(cluster), cluster.committed.len()), (1, 2));
     crash(cluster, &[3]);
     cluster.identify(ServerId(RESTORED));
-    start(cluster, &[1, 2, RESTORED]);
-    assert_eq!(serving(cluster), 0);
+    assert_eq!(serving_with(cluster, &[1, 2, RESTORED]), 0);
     crash(cluster, &[RESTORED]);
-    start(cluster, &[3]);
-    assert_eq!(serving(cluster), 3);
+    assert_eq!(serving_with(cluster, &[3]), 3);
 }
 
 /// Three voters and observer 4, which all serve.
@@ -394,13 +383,11 @@ fn edited_voters_without_a_former_quorum_wait_for_each_other() {
     let cluster = &mut with_an_observer(false);
     crash(cluster, &[3, 4]);
     cluster.duplicate(ServerId(4), ServerId(RESTORED));
-    start(cluster, &[RESTORED]);
-    assert_eq!(serving(cluster), 3);
+    assert_eq!(serving_with(cluster, &[RESTORED]), 3);
     crash(cluster, &[1, 2, RESTORED]);
     edit(cluster, &configuration(&[2, 3, 4], &[]));
     for (hosts, expected) in [([2, RESTORED], 0), ([3, 4], 0), ([2, 3], 2), ([2, RESTORED], 2), ([3, 4], 0)] {
-        start(cluster, &hosts);
-        assert_eq!(serving(cluster), expected, "{hosts:?}");
+        assert_eq!(serving_with(cluster, &hosts), expected, "{hosts:?}");
         crash(cluster, &hosts);
     }
 }
@@ -441,8 +428,7 @@ fn a_voter_whose_weight_was_edited_to_zero_is_needed_and_must_not_be_ahead() {
         crash(cluster, &[1, 3]);
         let voters = (1..).map(ServerId).zip(weights.map(|weight| Voter { weight, group: Some(1) }));
         edit(cluster, &Configuration::without_addresses(&Ensemble::new(voters, []).unwrap()));
-        start(cluster, hosts);
-        assert_eq!(serving(cluster), expected, "{weights:?}");
+        assert_eq!(serving_with(cluster, hosts), expected, "{weights:?}");
     }
 }
 
@@ -451,8 +437,7 @@ fn an_edit_that_could_not_elect_a_leader_can_be_undone() {
     let cluster = &mut identified(&[1, 2, 3], &[], &[4, 5], PeerOptions::new(ServerId(0), TICK));
     for (voters, hosts, expected) in [(3, &[1, 2, 3][..], 3), (5, &[1, 3, 4, 5], 0), (3, &[1, 3], 2)] {
         edit(cluster, &configuration(&Vec::from_iter(1..=voters), &[]));
-        start(cluster, hosts);
-        assert_eq!(serving(cluster), expected, "{hosts:?}");
+        assert_eq!(serving_with(cluster, hosts), expected, "{hosts:?}");
         crash(cluster, hosts);
     }
 }
@@ -524,8 +509,7 @@ fn a_copy_of_the_only_survivor_counts_when_the_operator_says_so() {
             let options = &mut cluster.member(ServerId(host)).options;
             *options = PeerOptions { init_limit: 1000, connect_limit: 1000, ..*options };
         }
-        start(cluster, &[survivor, RESTORED]);
-        assert_eq!(serving(cluster), 0);
+        assert_eq!(serving_with(cluster, &[survivor, RESTORED]), 0);
 
         crash(cluster, &[RESTORED]);
         start(cluster, &[RESTORED]);
