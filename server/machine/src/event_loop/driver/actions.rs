@@ -118,9 +118,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.peers.is_some() && self.replica.has_actions()
     }
 
-    /// Sheds writes of links that have been congested for a tick. Only a leader needs the acknowledgements behind them.
+    /// Sheds writes of links that have been congested for a tick. A ZooKeeper leader would not answer a shed write.
     pub(in crate::event_loop) fn shed_forwarded_writes(&mut self, now: Now) {
-        if let (true, Some(peers)) = (self.leads(), &mut self.peers) {
+        let may_shed = self.leads() || self.replica.zab().dialect() == Dialect::Corral;
+        if may_shed && let Some(peers) = &mut self.peers {
             peers.links.shed(self.options.tick, now.uptime);
         }
     }
@@ -227,7 +228,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Keeps a learner's packet on its link until it is admitted.
     fn defer(&mut self, now: Now, link: LinkId, message: Message) {
         if message.kind == PacketKind::Revalidate {
-            self.replica.touch(&[session_of(&message)], now.uptime);
+            self.replica.on_waiting_revalidation(message.bytes(), now.uptime);
         }
 
         Probe::ForwardedWriteWaitsForAdmission.hit();

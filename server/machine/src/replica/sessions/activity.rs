@@ -13,7 +13,9 @@ use crate::clients::delivery::ReportNumber;
 use crate::clients::worker::ActiveSessions;
 use crate::replica::{Replica, Role};
 use crate::requests::session::{Owner, contact_timeout};
+use crate::requests::session_mark::with_mark;
 use corral_engine::mutation::{self, Mutation};
+use corral_proto::peer::learner::ActiveSession;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::dialect::{Dialect, SessionNotice};
 use corral_zab::{LinkId, Round};
@@ -116,6 +118,16 @@ impl Replica {
             }
         }
         has_global
+    }
+
+    /// Keeps the session in a learner's `REVALIDATE` alive while that packet waits for admission.
+    pub fn on_waiting_revalidation(&mut self, packet: &[u8], now: Duration) {
+        let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(packet) else { return };
+        if let Role::Following(following) = &mut self.role {
+            following.touched_sessions.entry(session).or_insert(with_mark(timeout_ms, false));
+        } else {
+            self.touch(&[session], now);
+        }
     }
 
     /// Takes the end of a learner's report.

@@ -346,6 +346,9 @@ fn many_active_sessions_are_reported_in_several_packets() {
     let max = following::ACTIVE_SESSIONS_BYTES_MAX;
     assert_eq!(lens(&mut member), [max, max, max, 12 * 200_000 - 3 * max]);
     assert_eq!(lens(&mut member), [0], "the leader must hear something");
+
+    member.replica.on_waiting_revalidation(&[1; 12], Duration::ZERO);
+    assert_eq!(lens(&mut member), [12], "a session whose resumption waits is reported");
 }
 
 /// The `DIFF` packet names the last transaction that will follow. If the link breaks before that, the member
