@@ -123,10 +123,8 @@ fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards
     let pending = ensemble.dir(3).join("membership/zoo.cfg.dynamic.next");
     fs::write(&pending, format!("{}\nversion=900000000", first.members())).unwrap();
     ensemble.unset(3, &["server.", "dynamicConfigFile"]);
-    ensemble.set_for_member(
-        3,
-        &format!("{}\n{};2181", ensemble.participants(&[1, 2, 4]).replace(',', "\n"), own_wildcard(3)),
-    );
+    let others = ensemble.participants(&[1, 2, 4]).replace(',', "\n");
+    ensemble.set_for_member(3, &format!("{others}\n{};2181", own_wildcard(3)));
     ensemble.start_members([3, 1], &CORRAL);
     ensemble.await_log(3, "a leader needs all of");
     ensemble.assert_nobody_serves_for(TICK * 4);

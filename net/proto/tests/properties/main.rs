@@ -80,19 +80,23 @@ fn config(cases: u32) -> Config {
 /// For records that contain no list.
 fn leaf<T>(_: &T) {}
 
+fn walk_op(op: MultiOp<'_>) {
+    if let MultiOp::Create(request)
+    | MultiOp::Create2(request)
+    | MultiOp::CreateContainer(request)
+    | MultiOp::CreateTtl(request, _) = op
+    {
+        walk_acl(&request.acl);
+    }
+}
+
 fn walk_request(request: &Request<'_>) {
     match request {
         Request::Create(request) | Request::Create2(request) => walk_acl(&request.acl),
         Request::SetAcl(request) => walk_acl(&request.acl),
         Request::Multi(request) => {
             for op in request.iter() {
-                if let MultiOp::Create(request)
-                | MultiOp::Create2(request)
-                | MultiOp::CreateContainer(request)
-                | MultiOp::CreateTtl(request, _) = op
-                {
-                    walk_acl(&request.acl);
-                }
+                walk_op(op);
             }
         }
         Request::SetWatches(request) => {
