@@ -109,12 +109,6 @@ impl Following {
         if self.learner.is_in_discovery() { self.discovered_by } else { None }
     }
 
-    /// A cluster id describes a history, so it goes when that is replaced. Only a voter keeps its own, because the
-    /// voters agree on one without the observers and the removed servers.
-    pub(super) fn keeps_cluster_id(&self, is_voter: bool) -> bool {
-        is_voter && !self.exchange.is_replaced && !self.learner.is_observer()
-    }
-
     /// Renews the lease with the stamps in the leader's ping, and replies with a heartbeat.
     fn on_ping(&mut self, ping: &Message, now: Duration, out: &mut Vec<Action>) {
         let heartbeat = Heartbeat::of(ping);

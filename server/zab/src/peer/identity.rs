@@ -243,13 +243,20 @@ impl ZabPeer {
         self.fence(now, out, |fencing, context| fencing.sight(context, seen));
     }
 
+    /// A cluster id describes a history, so it goes when that is replaced. Only a voter keeps its own, because the
+    /// voters agree on one without the observers and the removed servers.
+    fn keeps_cluster_id(&self) -> bool {
+        let Role::Following(following) = &self.role else { return true };
+        self.membership.is_voter(self.options.me) && !following.exchange.is_replaced && !following.learner.is_observer()
+    }
+
     /// This learner adopts its leader's epoch, and with it its lineage. A leader without credentials has admitted it
     /// without a record, so it makes one.
     pub(super) fn record_synchronization(&mut self, out: &mut Vec<Action>) {
+        let keeps_id = self.keeps_cluster_id();
         let Role::Following(following) = &mut self.role else { return };
         following.exchange.has_leaders_history = true;
         let lineage = following.exchange.leaders_lineage.clone();
-        let keeps_id = following.keeps_cluster_id(self.membership.is_voter(self.options.me));
         let is_unrecorded = following.port == PeerPort::Quorum && !following.exchange.is_mutual;
 
         if following.exchange.is_rejected {
@@ -332,8 +339,8 @@ impl ZabPeer {
                     following.exchange.leaders_lineage.clone_from(&leaders.lineage);
                 }
 
-                let keeps_id = following.keeps_cluster_id(self.membership.is_voter(self.options.me));
                 let has_leaders_history = following.exchange.has_leaders_history;
+                let keeps_id = self.keeps_cluster_id();
                 let is_empty = self.epochs.last == Zxid::ZERO;
                 self.change_credentials(out, |own| match notice {
                     Notice::Credentials(leaders) => {

@@ -284,11 +284,8 @@ impl Suspicions {
 
         if serving && suspicion == Some(Suspicion::Deposed(epoch)) && !mutation::is_on(Mutation::DepositionsAreIgnored)
         {
-            return Some(self.depose(
-                now,
-                member,
-                format!("a quorum has suspected the leader, as server {from} reports"),
-            ));
+            let why = format!("a quorum has suspected the leader, as server {from} reports");
+            return Some(self.depose(now, member, why));
         }
 
         let has_moved_on = !is_looking
@@ -318,7 +315,7 @@ impl Suspicions {
 
     /// Makes a member leave if a quorum suspects its leader.
     fn depose_if_agreed(&mut self, now: Duration, member: &Situation, membership: &Membership) -> Option<Step> {
-        let leads = member.state == PeerState::Leading && member.serving;
+        let leads = member.state == PeerState::Leading && member.serving && !membership.is_quorum_alone(self.me);
         if self.repeat_at.is_none() || member.state != PeerState::Following && !leads {
             return None;
         }
@@ -330,13 +327,12 @@ impl Suspicions {
 
         let voters = list(membership.voters().filter(|voter| agrees(*voter)), ", ");
         let why = format!("a quorum suspects the leader or has none: servers {voters}");
-        let step = self.depose(now, member, why.clone());
         // Such a leader probably has the longest log, so it stays a candidate.
         if leads {
-            self.leaves = None;
+            self.count_early_election(now);
             return Some(Step::Leave(ElectionCause::QuorumLost, why));
         }
-        Some(step)
+        Some(self.depose(now, member, why))
     }
 
     fn depose(&mut self, now: Duration, member: &Situation, why: String) -> Step {
@@ -346,10 +342,14 @@ impl Suspicions {
             return Step::Leave(ElectionCause::NotEstablished, why);
         }
 
+        self.count_early_election(now);
+        Step::Leave(ElectionCause::LeaderSuspected, why)
+    }
+
+    fn count_early_election(&mut self, now: Duration) {
         Probe::LeaderDeposed.hit();
         self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         self.halves_at = now + self.tick * CALM_TICKS;
-        Step::Leave(ElectionCause::LeaderSuspected, why)
     }
 }
 
