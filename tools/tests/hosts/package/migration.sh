@@ -71,6 +71,21 @@ check_refused_rollbacks() {
   mv fence "$old"
 }
 
+has_no_sessions() {
+  (echo mntr >&3 && cat <&3) 3<>/dev/tcp/127.0.0.1/2181 >mntr.txt && grep -qxP 'zk_global_sessions\t0' mntr.txt
+}
+
+# The refused clients have left sessions with secret passwords behind, which have to expire first.
+roll_back() {
+  printf '%s\n' sessionPassword.secrets=public 4lw.commands.whitelist=mntr >>/etc/corral/zoo.cfg
+  systemctl restart corral
+  eventually has_no_sessions
+
+  guide_commands migration.md Rollback >rollback.sh
+  sh -e rollback.sh
+  await_zookeeper
+}
+
 # The script was interrupted after it had moved the data.
 check_repeated_rollback() {
   sed -i s,/var/lib/zookeeper,/var/lib/corral, /etc/corral/zoo.cfg
@@ -95,9 +110,7 @@ main() {
   check_service migrated
   check_refused_rollbacks
 
-  guide_commands migration.md Rollback >rollback.sh
-  sh -e rollback.sh
-  await_zookeeper
+  roll_back
   check_repeated_rollback
   check_service reverted
 
